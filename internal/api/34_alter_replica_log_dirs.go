@@ -56,6 +56,10 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		b.resumeTiered(r, q)
 		return nil
 	}
+	if q := (tiered.Skip{}); extension.SkipRemote.GetJSON(&req.UnknownTags, &q) {
+		b.skipRemote(r, q)
+		return nil
+	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
 	var order []kafka.TopicPartition
 	to := make(map[kafka.TopicPartition]string)
@@ -149,5 +153,23 @@ func (b *Broker) resumeTiered(r *rpc.Request, q tiered.Resume) {
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	extension.ResumeTiered.SetJSON(&resp.UnknownTags, answer)
+	respond(r, resp)
+}
+
+// skipRemote handles the request of highwater skip-lost about remote records.
+func (b *Broker) skipRemote(r *rpc.Request, q tiered.Skip) {
+	loss := tiered.Loss{Error: "the user needs the operation Alter on the cluster"}
+	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
+		if rep, err := b.Replicas().Lookup(q.Topic, q.Partition); err != nil {
+			loss.Error = err.Error()
+		} else {
+			loss = b.Replicas().Remote().SkipLost(rep, q)
+		}
+	}
+	if q.Drop && !loss.Pending && loss.Error == "" {
+		changesOf(b.Journal, r).record(b.onBroker(timeline.SkipLost, q.Topic, q.Partition, offsetText(q.First)+" to "+offsetText(q.Last), timeline.None))
+	}
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	extension.SkipRemote.SetJSON(&resp.UnknownTags, loss)
 	respond(r, resp)
 }

@@ -25,6 +25,7 @@ const aboutSkipLost = `Lets readers go on past damaged records of which no repli
 Each broker looks for a good copy once more, and drops only the offsets in this range that are still lost.
 It keeps the damaged bytes in an .aside file. Consumers then see a gap, as in a compacted topic.
 If the range had a transaction's marker, that transaction may get a wrong outcome, or stay open.
+In a tiered topic, it also gives up the records whose objects the store has lost.
 `
 
 // skipTimeout is how long a broker may take to write a segment again. After skipExplain, the tool
@@ -57,6 +58,9 @@ func skipLostCommand(m *maintenance) error {
 	lost := damageAt(view, skip, lostWithin)
 	tp := kafka.TopicPartition{Topic: skip.Topic, Partition: skip.Partition}
 	if len(lost) == 0 {
+		if found, err := m.skipRemote(view, skip); found {
+			return err
+		}
 		m.Env.Printf("No broker reports a lost range of %v within the offsets %d-%d. Nothing was changed; highwater doctor lists what is lost.\n", tp, skip.First, skip.Last)
 		return tool.Exit(1)
 	}

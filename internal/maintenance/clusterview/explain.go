@@ -118,6 +118,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory may be missing or offline. The broker's server log has the cause and the fix. If the cause was a full disk, free some space and restart the broker.", list(missing)))
 		lines = append(lines, x.awaitsOldDisk(id, list)...)
 	}
+	lines = append(lines, x.cannotFollow(id)...)
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", Many(moving, "partition")))
 	}

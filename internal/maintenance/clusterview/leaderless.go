@@ -31,7 +31,7 @@ func (v *View) ElectionAdvice() string {
 		"A partition without a running copy may then start empty. Otherwise name one partition with --topic and --partition."
 }
 
-func (v *View) isTiered(p safety.Partition) bool { return v.tiered(p.ID.Topic) }
+func (v *View) isTiered(p safety.Partition) bool { return v.Tiered(p.ID.Topic) }
 
 // awaitsBetterCopy explains a replica that lacks records, in a partition without a leader.
 func awaitsBetterCopy(d Damage) string {

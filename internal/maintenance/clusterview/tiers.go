@@ -46,7 +46,8 @@ func (v *View) hasCatalog() bool {
 	return ok
 }
 
-func (v *View) tiered(topic string) bool {
+// Tiered reports whether a topic has remote storage.
+func (v *View) Tiered(topic string) bool {
 	return v.Configs[topic]["remote.storage.enable"] == "true" && topic != catalogTopic && !kafka.IsInternalTopic(topic)
 }
 
@@ -56,7 +57,7 @@ func (s Reader) probeTiers(x *Diagnosis, id kafka.BrokerID) map[kafka.TopicParti
 	var led, behind []kafka.TopicPartition
 	r, tiers := x.Reports[id], map[kafka.TopicPartition]*Tier{}
 	for _, p := range x.Partitions {
-		if p.Leader == id && r.Metadata != nil && x.tiered(p.ID.Topic) {
+		if p.Leader == id && r.Metadata != nil && x.Tiered(p.ID.Topic) {
 			led = append(led, KeyOf(p.ID))
 		}
 	}
@@ -145,6 +146,6 @@ func (v *View) TierNotices() []Notice {
 
 func (v *View) compactedTiers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Configs)), func(topic string) bool {
-		return !v.tiered(topic) || !strings.Contains(v.Configs[topic]["cleanup.policy"], "compact")
+		return !v.Tiered(topic) || !strings.Contains(v.Configs[topic]["cleanup.policy"], "compact")
 	})
 }

@@ -19,7 +19,7 @@ const sampledPartitions = 10
 // TryTiers finds the brokers that can't serve tiered topics. Each one downloads a few records for
 // that, so it is not part of Diagnose, which the console repeats.
 func (s Reader) TryTiers(v *View) []Notice {
-	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(v.Configs)), func(topic string) bool { return !v.tiered(topic) })
+	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(v.Configs)), func(topic string) bool { return !v.Tiered(topic) })
 	if len(topics) == 0 {
 		return nil
 	}

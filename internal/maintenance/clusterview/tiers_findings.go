@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
@@ -28,7 +29,7 @@ func (v *View) remoteNotices() (all notices) {
 		"The broker keeps them, and uploads them again. If this stays, its log has the reason. "+
 			"Check the bucket's lifecycle rules, and that all brokers have the same bucket or shared directory, key.prefix and key pairs.")
 	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Missing }), "Uploaded records that a broker finds neither in the store nor on its disk",
-		"Consumers stop there, unless another replica uploads them again. highwater fsck --config FILE --remote names the objects. Restore them from a version or a backup.")
+		"Consumers stop there, unless another replica uploads them again. highwater fsck --config FILE --remote names the objects. Restore them from a version or a backup."+v.skipAdvice())
 	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
 		"The broker keeps these and all later records on its disk. Its log has the store's error. Test the permissions with highwater config check --remote FILE.")
 	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
@@ -37,7 +38,7 @@ func (v *View) remoteNotices() (all notices) {
 			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
 	var offline []string
 	for _, p := range v.Partitions {
-		if p.Leader == kafka.NoBroker && v.tiered(p.ID.Topic) {
+		if p.Leader == kafka.NoBroker && v.Tiered(p.ID.Topic) {
 			offline = append(offline, p.ID.String())
 		}
 	}
@@ -45,6 +46,29 @@ func (v *View) remoteNotices() (all notices) {
 		"If a broker has a new disk, first try to mount the old one again. "+
 			"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
 	return all
+}
+
+// skipAdvice names the command that gives up the first missing range.
+func (v *View) skipAdvice() string {
+	for _, p := range v.Partitions {
+		for _, id := range p.Replicas {
+			if missing := v.remoteFindings(p, id).Missing; len(missing) > 0 {
+				first := repair.Finding{First: missing[0].First, Last: missing[0].Last}
+				return " If they are lost for good, give up only those records, as with `" + first.SkipCommand(p.ID) + "`."
+			}
+		}
+	}
+	return ""
+}
+
+// cannotFollow explains the first partition in which remote storage keeps a broker from copying.
+func (v *View) cannotFollow(id kafka.BrokerID) []string {
+	for _, p := range v.Partitions {
+		if why := v.remoteFindings(p, id).CannotFollow; why != "" {
+			return []string{fmt.Sprintf("It can't go on after the remote records of %v: %s.", p.ID, why)}
+		}
+	}
+	return nil
 }
 
 // remoteRanges names the replicas with one kind of finding.

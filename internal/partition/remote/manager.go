@@ -77,6 +77,7 @@ type task struct {
 	losses            losses
 	comparison        *comparison // may be nil
 	findings          tiered.Findings
+	prefixFailure     prefixFailure
 	failures          int       // of uploads, in a row
 	retry             time.Time // no upload begins earlier
 	waiting           time.Time // since when an upload is due without one finishing, or zero

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -34,10 +35,32 @@ func (m *Manager) Prefix(q replica.PrefixQuery) (*storage.Prefix, error) {
 		if p != nil {
 			return p, nil
 		}
-		return m.prefix(ctx, id, q, q.Gone)
+		p, err = m.prefix(ctx, id, q, q.Gone)
+		m.notePrefix(id, err)
+		return p, err
 	})
 	p, _ := answer.(*storage.Prefix)
 	return p, err
+}
+
+// prefixFailure is the last reason why a follower couldn't go on after the remote records.
+type prefixFailure struct {
+	text string
+	at   time.Time
+}
+
+func (m *Manager) notePrefix(id tiered.Partition, err error) {
+	var failure prefixFailure
+	if err != nil && !superseded(err) {
+		failure = prefixFailure{err.Error(), m.o.Now()}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, t := range m.tasks { // any order
+		if t.id.Key() == id.Key() {
+			t.prefixFailure = failure
+		}
+	}
 }
 
 // prefix describes the leader's log up to and including a record.

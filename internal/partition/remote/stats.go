@@ -159,6 +159,9 @@ func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
 	if t := m.tasks[r]; t != nil {
 		f := t.findings
 		f.Ahead, f.EmptyButStored = t.heldLocked()
+		if failure := t.prefixFailure; m.o.Now().Sub(failure.at).Abs() < keepTime {
+			f.CannotFollow = failure.text
+		}
 		return f
 	}
 	return tiered.Findings{}
@@ -169,8 +172,7 @@ func (m *Manager) noteFindings(t *task) {
 	if err != nil {
 		return
 	}
-	served := &tiered.View{Spans: k.Spans} // a doomed segment may still stand in for a missing one
-	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(served.Unreadable(k.Start, k.LocalStart))}
+	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.served().Unreadable(k.Start, k.LocalStart))}
 	if _, leads := t.leading(); leads {
 		f.Unlisted, f.Diverged = tiered.RangesOf(k.Gaps(k.Marks)), tiered.RangesOf(k.Diverged())
 	}

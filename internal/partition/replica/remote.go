@@ -28,6 +28,8 @@ type Remote interface {
 	Prefix(q PrefixQuery) (*storage.Prefix, error)
 	// Findings returns what is known to be wrong with a replica's remote records.
 	Findings(r *Replica) tiered.Findings
+	// SkipLost looks for lost remote records, or gives them up.
+	SkipLost(r *Replica, q tiered.Skip) tiered.Loss
 }
 
 // NoDownload in ReadRequest.Download says that the response has enough remote records.
@@ -105,6 +107,10 @@ func (noRemote) Prefix(q PrefixQuery) (_ *storage.Prefix, err error) {
 }
 
 func (noRemote) Findings(*Replica) tiered.Findings { return tiered.Findings{} }
+
+func (noRemote) SkipLost(*Replica, tiered.Skip) tiered.Loss {
+	return tiered.Loss{Error: "it lacks remote.log.storage.system.enable=true"}
+}
 
 // Remote returns the way to remote storage. It is never nil.
 func (s *Set) Remote() Remote {

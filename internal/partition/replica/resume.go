@@ -8,8 +8,8 @@ package replica
 // has no leader, and the log is synced before the controller hears of it. Either way nobody else
 // writes in the current leader epoch, so the markers get that one.
 //
-// A leader that is held (hold.go) may have a log that ends before the uploads. It gives that up like
-// a follower that skips ahead: only if the store has all its records.
+// A leader that is held (hold.go) may have a log that ends before the uploads. It gives that up
+// like a follower that skips ahead: only if the store has all its records.
 
 import (
 	"errors"

@@ -25,11 +25,13 @@ type Findings struct {
 	// its log is empty, and the store has uploads without an entry.
 	Ahead          Ranges `json:"ahead,omitempty"`
 	EmptyButStored bool   `json:"emptyButStored,omitempty"`
+	// CannotFollow is the error that keeps a follower from going on after the remote records.
+	CannotFollow string `json:"cannotFollow,omitempty"`
 }
 
 // Any reports whether anything is wrong.
 func (f *Findings) Any() bool {
-	return f.NoCatalog || f.EmptyButStored || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+	return f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
 }
 
 // Ranges are ascending ranges of offsets.

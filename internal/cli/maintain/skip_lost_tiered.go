@@ -1,0 +1,127 @@
+package maintain
+
+// This file is the part of highwater skip-lost for records that remote storage has lost.
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/tiered"
+)
+
+const guessedOutcome = "Warning: the transaction of producer %d from offset %d on counts as committed. The lost records may have had its abort marker.\n"
+
+// skipRemote reports whether it has found lost remote records.
+func (m *maintenance) skipRemote(view *clusterView, s repair.Skip) (found bool, _ error) {
+	tp := kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+	if p, ok := view.Partition(tp); !ok || p.Leader == kafka.NoBroker || !view.Tiered(s.Topic) {
+		return false, nil
+	}
+	q := tiered.Skip{Topic: s.Topic, Partition: s.Partition, First: s.First, Last: s.Last}
+	loss, err := m.surveyRemote(view, q)
+	if err != nil || loss.Lost == nil {
+		return err != nil, err
+	}
+	m.Env.Printf("These offsets of %v will be dropped for good:\n  in remote storage: %v\n", tp, tiered.Ranges(loss.Lost))
+	m.Env.Println("No replica has them, or can use their objects. A wrong bucket, prefix or key pair on all brokers looks the same.")
+	if loss.Unlisted != nil {
+		m.Env.Printf("Warning: %s doesn't list the offsets %v, so their objects may exist. Try highwater tiered rebuild first.\n", kafka.RemoteLogMetadata, tiered.Ranges(loss.Unlisted))
+	}
+	for _, t := range loss.Guessed {
+		m.Env.Printf(guessedOutcome, t.Producer, t.First)
+	}
+	if err := m.confirm(); err != nil {
+		return true, err
+	}
+	m.resume = "The command can be repeated."
+	for _, r := range slices.Backward(loss.Lost) { // the outcome of a transaction comes from later segments
+		q.First, q.Last = r.First, r.Last
+		if err := m.dropRemote(q, loss.Guessed); err != nil {
+			return true, err
+		}
+	}
+	m.Env.Println("Done. Readers now go on after these offsets.")
+	return true, nil
+}
+
+// dropRemote asks all replicas again, because the operator may have taken long to confirm.
+func (m *maintenance) dropRemote(q tiered.Skip, announced []tiered.Transaction) error {
+	view, err := m.view(false)
+	if err != nil {
+		return err
+	}
+	if _, err := m.surveyRemote(view, q); err != nil {
+		return err
+	}
+	p, _ := view.Partition(kafka.TopicPartition{Topic: q.Topic, Partition: q.Partition})
+	q.Drop = true
+	loss, err := m.askLoss(view, p.Leader, q)
+	for _, t := range loss.Guessed {
+		if !slices.Contains(announced, t) {
+			m.Env.Printf(guessedOutcome, t.Producer, t.First)
+		}
+	}
+	return err
+}
+
+// surveyRemote returns the leader's answer, if no other replica can read what that has lost.
+func (m *maintenance) surveyRemote(view *clusterView, q tiered.Skip) (tiered.Loss, error) {
+	tp := kafka.TopicPartition{Topic: q.Topic, Partition: q.Partition}
+	p, _ := view.Partition(tp)
+	loss, err := m.askLoss(view, p.Leader, q)
+	if err != nil || loss.Lost == nil {
+		return loss, err
+	}
+	if all := (repair.Finding{First: loss.Lost[0].First, Last: loss.Lost[len(loss.Lost)-1].Last}); all.First < q.First || all.Last > q.Last {
+		return loss, fmt.Errorf("more offsets are lost next to these, and can only be dropped together; run %s", all.SkipCommand(tp))
+	}
+	for _, id := range p.Replicas {
+		if id == p.Leader {
+			continue
+		}
+		other, err := m.askLoss(view, id, q)
+		if err != nil {
+			return loss, fmt.Errorf("%w; it may still have the records, so start it, or move its replica to another broker", err)
+		}
+		for _, r := range loss.Lost {
+			if slices.ContainsFunc(other.Readable, r.Overlaps) {
+				return loss, fmt.Errorf("broker %d can still read some of the offsets %d-%d; wait until it has uploaded them again, and compare the brokers' buckets, prefixes and key pairs", id, r.First, r.Last)
+			}
+		}
+	}
+	return loss, nil
+}
+
+func (m *maintenance) askLoss(view *clusterView, broker kafka.BrokerID, q tiered.Skip) (loss tiered.Loss, _ error) {
+	report := view.Reports[broker]
+	if report == nil {
+		return loss, fmt.Errorf("broker %d doesn't answer", broker)
+	}
+	err := m.poll(func(waited time.Duration) (bool, error) {
+		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+		extension.SkipRemote.SetJSON(&req.UnknownTags, q)
+		resp, err := m.AskOnce(report.Link, req)
+		loss = tiered.Loss{}
+		switch {
+		case err != nil:
+		case !extension.SkipRemote.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &loss):
+			err = errOtherSoftware
+		case loss.Error != "":
+			err = errors.New(loss.Error)
+		case loss.Pending && waited > skipTimeout:
+			err = errors.New("its store doesn't answer")
+		}
+		return !loss.Pending, err
+	})
+	if err != nil {
+		return loss, fmt.Errorf("broker %d: %w", broker, err)
+	}
+	return loss, nil
+}
