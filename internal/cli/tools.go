@@ -118,6 +118,7 @@ func tasks() []task {
 				{"rebuild", "write the catalogue's lost entries again"},
 				{"resume", "let a partition without logs go on after its uploads"},
 				{"diverged", "save the uploaded records that an election has lost"},
+				{"adopt", "restore a lost cluster's topic from the bucket alone"},
 			}},
 			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},

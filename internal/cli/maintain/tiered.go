@@ -31,6 +31,8 @@ const aboutTiered = `Recovers tiered topics from the bucket. Each command shows 
       Lets partitions that have lost all their logs go on after their uploaded records.
   highwater tiered diverged --bootstrap-server HOST:PORT --config FILE
       Lists, saves or releases the uploaded records that an unclean election has lost.
+  highwater tiered adopt --bootstrap-server HOST:PORT --config FILE --topic NAME
+      Restores a topic of a lost cluster, of which only the bucket is left.
 
 `
 
@@ -43,11 +45,17 @@ var tieredHelps = map[string]string{
 
 The user needs Describe and DescribeConfigs on the topics, and Read and Write on the catalogue.
 `,
-	"resume": `Lets partitions whose replicas have all lost their logs go on after their uploaded records. It aborts the transactions that are open there.
+	"resume": `Lets partitions whose replicas have all lost their logs go on after their uploaded records. It aborts the transactions that are open there, and moves back the groups that have passed them.
 
   highwater tiered resume --bootstrap-server HOST:PORT --config server.properties --offsets all
 
-The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_metadata, and Alter on the cluster.
+The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_metadata, and Alter on the cluster. To move a group, it needs Describe and Read on the group, and Read on the topic.
+`,
+	"adopt": `Restores a topic of a lost cluster from the bucket alone. It creates the topic with its old id and unlimited retention, and then runs rebuild and resume.
+
+  highwater tiered adopt --bootstrap-server HOST:PORT --config server.properties --topic clicks --own-prefix
+
+The user needs what rebuild and resume need.
 `,
 	"diverged": `Lists the uploaded records that an unclean election has lost. It saves them for highwater recover-records, or releases them to retention.
 
@@ -68,6 +76,9 @@ type tieredTool struct {
 	leftOut   []kafka.UUID
 	readOnly  bool // the command neither adopts nor releases segments
 	ownPrefix bool // the operator says that no other cluster has uploaded there
+	adopts    bool // the topic need not exist
+	adopted   kafka.TopicID
+	confirmed bool
 
 	store   *aiven.Store
 	reader  *remote.Inspector
@@ -91,12 +102,22 @@ func tieredCommand(m *maintenance) error {
 	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
 	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
 	release := m.Flag("release", "For diverged: stop keeping the records, so that retention deletes them.")
-	ownPrefix := m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix.")
+	ownPrefix := m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix. For adopt: no other cluster uses the topic's objects.")
+	leaveGroups := m.Flag("leave-groups", "For resume: go on although groups with members may skip new records.")
+	topicID := m.Value("topic-id", "id", "For adopt: of several topics with this name, the one with this id.")
+	partitions := m.Value("partitions", "number", "For adopt: the number of partitions, if the last ones have no uploads.")
+	factor := m.Value("replication-factor", "number", "For adopt: the number of replicas. The default is the cluster's.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
 	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
 		offsets.Hide()
 		epoch.Hide()
+		leaveGroups.Hide()
+	}
+	if tieredHelps[m.Command()] != "" && m.Command() != "adopt" {
+		topicID.Hide()
+		partitions.Hide()
+		factor.Hide()
 	}
 	if tieredHelps[m.Command()] != "" && m.Command() != "diverged" {
 		save.Hide()
@@ -116,6 +137,16 @@ func tieredCommand(m *maintenance) error {
 		return errors.New("--save and --release are only for diverged")
 	case verb != "resume" && (m.Has(offsets) || m.Has(epoch)):
 		return errors.New("--offsets and --leader-epoch are only for resume")
+	case verb != "resume" && m.Has(leaveGroups):
+		return errors.New("--leave-groups is only for resume")
+	case verb != "adopt" && (m.Has(topicID) || m.Has(partitions) || m.Has(factor)):
+		return errors.New("--topic-id, --partitions and --replication-factor are only for adopt")
+	case verb == "adopt":
+		a, err := newAdopter(t, topicID, partitions, factor)
+		if err != nil {
+			return err
+		}
+		t.adopts, run = true, a.run
 	case verb == "diverged":
 		dir, err := m.Get(save)
 		if err != nil || m.Has(save) && dir == "" {
@@ -128,9 +159,9 @@ func tieredCommand(m *maintenance) error {
 		if err != nil {
 			return err
 		}
-		run = r.run
+		r.leaveGroups, run = m.Has(leaveGroups), r.run
 	case verb != "rebuild":
-		return errors.New("name one of the commands rebuild, resume and diverged; --help explains them")
+		return errors.New("name one of the commands rebuild, resume, diverged and adopt; --help explains them")
 	}
 	if err := t.openStore(file); err != nil {
 		return err
@@ -206,13 +237,24 @@ func (t *tieredTool) survey() (err error) {
 	if err := t.readMetadata(); err != nil {
 		return err
 	}
-	if found := t.named(t.topic); t.topic != "" && int32(len(found.Partitions)) <= max(t.partition, 0) {
+	if found := t.named(t.topic); t.topic != "" && !t.adopts && int32(len(found.Partitions)) <= max(t.partition, 0) {
+		if t.readCatalog() == nil && t.reportOrphans() {
+			return tool.Exit(1)
+		}
 		return fmt.Errorf("the topic %q doesn't exist, lacks that partition, or is hidden from this user", t.topic)
 	}
 	if err := t.askIfRestored(); err != nil {
 		return fmt.Errorf("ask whether the cluster was restored from a backup: %w", err)
 	}
 	return t.readCatalog()
+}
+
+// confirm asks only once, if one command runs the others.
+func (t *tieredTool) confirm() error {
+	if t.confirmed {
+		return nil
+	}
+	return t.maintenance.confirm()
 }
 
 // askIfRestored needs Describe on the cluster, so it only asks if the answer matters.

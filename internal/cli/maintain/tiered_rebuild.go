@@ -60,6 +60,7 @@ func (t *tieredTool) rebuild() error {
 	t.section("These partitions get no entries, because the bucket has two histories. One that has entries stays. Name all segments of the other with --leave-out:", plan.conflicts)
 	t.section("These partitions get no entries yet:", plan.failed)
 	t.section("These offsets stay unreadable, because the bucket and prefix in --config have no usable segment for them:", plan.holes)
+	orphans := t.reportOrphans()
 	if plan.entries == nil {
 		t.Env.Println("There is no entry to write. Nothing was changed.")
 	} else if err := t.confirm(); err != nil {
@@ -68,7 +69,7 @@ func (t *tieredTool) rebuild() error {
 		t.resume = "The command can be repeated."
 		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
 	}
-	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil || plan.failed != nil {
+	if plan.unusable != nil || plan.conflicts != nil || plan.holes != nil || plan.failed != nil || orphans {
 		return tool.Exit(1)
 	}
 	return nil

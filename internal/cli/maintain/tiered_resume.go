@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,9 +26,13 @@ type resumer struct {
 	offsets     string // as given, or ""
 	first, last kafka.Offset
 	epoch       kafka.LeaderEpoch // or -1
+	newest      bool              // of several histories, take the one with the highest epoch
+	leaveGroups bool
 
+	groups    func() []*reader
 	steps     []resumeStep
 	obstacles []string
+	unchecked []string // groups
 }
 
 // resumeStep is the plan for one partition.
@@ -35,6 +40,7 @@ type resumeStep struct {
 	*tieredPartition
 	broker int32
 	at     tiered.ResumePoint
+	moves  []groupMove
 	notes  []string
 }
 
@@ -65,11 +71,13 @@ func (r *resumer) run() error {
 	if err != nil {
 		return err
 	}
+	r.groups = sync.OnceValue(r.readGroups)
 	for _, p := range partitions {
 		if err := r.plan(p); err != nil {
 			r.obstacles = append(r.obstacles, fmt.Sprintf("%v: %v", p.Partition, err))
 		}
 	}
+	orphans := r.reportOrphans()
 	if err := r.showPlan(); err != nil {
 		return err
 	}
@@ -77,13 +85,15 @@ func (r *resumer) run() error {
 	for _, s := range r.steps {
 		if err := r.carryOut(s); err != nil {
 			failures = append(failures, fmt.Errorf("%v: %w", s.Partition, err))
+		} else {
+			r.moveLaterGroups(s)
 		}
 	}
 	if failures != nil {
 		r.resume = "The command can be repeated."
 		return errors.Join(failures...)
 	}
-	if r.obstacles != nil {
+	if r.obstacles != nil || r.unchecked != nil || orphans {
 		return tool.Exit(1)
 	}
 	return nil
@@ -95,6 +105,7 @@ func (r *resumer) showPlan() error {
 		r.printList(s.notes)
 	}
 	r.section("These partitions can't go on yet:", r.obstacles)
+	r.section("These groups can't be checked. Move them back yourself, if they have passed the first lost offset:", r.unchecked)
 	switch {
 	case r.steps == nil && r.obstacles == nil:
 		r.Env.Println("No tiered partition is left to resume. If one has gone on without its uploads, highwater tiered diverged saves them.")
@@ -129,6 +140,9 @@ func (r *resumer) plan(p *tieredPartition) error {
 		return fmt.Errorf("%w; if a segment is damaged, %s", err, unreadableAdvice)
 	}
 	s.notes = append(notes, s.notes...)
+	if err := r.planGroups(&s); err != nil {
+		return err
+	}
 	r.steps = append(r.steps, s)
 	return nil
 }
@@ -181,8 +195,8 @@ func (r *resumer) isHeld(s *resumeStep, end kafka.Offset) bool {
 	return err == nil && a.Held
 }
 
-// examineReplicas reports whether no replica has a record or the leader is held, and chooses the one
-// that will lead. Empty logs may still know that the records below an offset were deleted.
+// examineReplicas reports whether no replica has a record or the leader is held, and chooses the
+// one that will lead. Empty logs may still know that the records below an offset were deleted.
 func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost bool, _ error) {
 	if s.broker >= 0 {
 		logs, err := r.logsOf(s.name())
@@ -234,7 +248,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
 	var choices string
 	for i, l := range logs {
-		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && len(logs) == 1 {
+		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && (len(logs) == 1 || r.newest) {
 			return &logs[i], r.checkEdges(p, max(deleted, l.History.Epochs[0].Start), l.Start, l.Tip.Last+1)
 		}
 		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, moment(l.Tip.EventTime))
@@ -278,7 +292,7 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 		}
 	}
 	if holes := log.Gaps(tiered.Marks{Start: at.Start, LocalStart: at.Last + 1}); holes != nil {
-		say("The bucket lacks the offsets %s. Consumers will stop there.", offsetRanges(holes))
+		say("The bucket lacks the offsets %s. Consumers will stop there, until highwater skip-lost gives them up.", offsetRanges(holes))
 	}
 	open, err := r.reader.OpenAfter(r.Env.Context, log.View, at.Last)
 	for _, p := range open {
@@ -290,6 +304,9 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 // carryOut returns when the partition's leader has the uploaded records. If an empty replica wins
 // the election, that one gets the order next.
 func (r *resumer) carryOut(s resumeStep) error {
+	if err := r.moveGroups(s); err != nil {
+		return err
+	}
 	var election error
 	return r.poll(func(waited time.Duration) (bool, error) {
 		if waited > resumeTimeout {

@@ -4,13 +4,18 @@ package controller
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -75,3 +80,45 @@ func outdatedLossNotes(img *metadata.Image) (records []Record) {
 	}
 	return records
 }
+
+// handleAdoption handles the request of highwater tiered adopt.
+func (c *Controller) handleAdoption(x *Context, req kmsg.Request) (_ Result, ok bool) {
+	var a safeguard.Adoption
+	q, ok := req.(*kmsg.AlterPartitionAssignmentsRequest)
+	if !ok || !extension.AdoptTiered.GetJSON(&q.UnknownTags, &a) {
+		return Result{}, false
+	}
+	resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+	records, err := c.adopt(x, a)
+	setError(&resp.ErrorCode, &resp.ErrorMessage, err)
+	extension.AdoptTiered.Set(&resp.UnknownTags, []byte{1})
+	return together(req, records, resp, a.ValidateOnly), true
+}
+
+// adopt sets the retention, because the cluster's default might delete the uploads at once.
+func (c *Controller) adopt(x *Context, a safeguard.Adoption) ([]Record, error) {
+	switch live := c.Image().TopicByID(a.ID); {
+	case live != nil && live.Name == a.Name:
+		return nil, nil // a repetition
+	case live != nil || kept.Has(c.Image(), a.ID):
+		return nil, kerr.TopicAlreadyExists.With("A topic with this id exists, or is kept for highwater undelete.")
+	case a.ID.IsReserved() || kafka.IsInternalTopic(a.Name) || a.Name == kafka.ClusterMetadataTopic || a.Name == kafka.RemoteLogMetadata:
+		return nil, kerr.InvalidRequest.With("The name or the id of the topic is reserved.")
+	case a.LeaderEpoch < 1 || a.LeaderEpoch > maxAdoptedEpoch || a.Partitions > maxPartitionsPerRequest:
+		return nil, kerr.InvalidRequest.With("The leader epoch or the number of partitions is out of range.")
+	}
+	t := &kmsg.CreateTopicsRequestTopic{Topic: a.Name, NumPartitions: a.Partitions, ReplicationFactor: a.ReplicationFactor, Configs: []kmsg.CreateTopicsRequestTopicConfig{
+		{Name: "remote.storage.enable", Value: new("true")}, {Name: "cleanup.policy", Value: new("delete")},
+		{Name: "retention.ms", Value: new("-1")}, {Name: "retention.bytes", Value: new("-1")},
+	}}
+	records, err := c.createTopic(x, t, new(kmsg.CreateTopicsResponseTopic), newPlacer(c.opt.Rand, c.usableBrokers()), func() kafka.TopicID { return a.ID })
+	for _, record := range records {
+		if r, ok := record.Message.(*schema.PartitionRecord); ok {
+			r.LeaderEpoch, r.PartitionEpoch = int32(a.LeaderEpoch), int32(a.LeaderEpoch)
+		}
+	}
+	return records, err
+}
+
+// maxAdoptedEpoch leaves room for later elections.
+const maxAdoptedEpoch = math.MaxInt32 - 1<<24

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -49,6 +50,7 @@ func TestOnlyWantedElectionsAcceptLoss(t *testing.T) {
 		id := k.c.Image().Topic(topic).ID
 		elect := func(leader int32) {
 			r := schema.NewPartitionChangeRecord()
+			r.PartitionID = 0
 			r.TopicID, r.Leader, r.ISR, r.LeaderRecoveryState = id, leader, []int32{leader}, int8(metadata.Recovering)
 			k.apply(k.c.NoteAcceptedLosses(Result{Records: []Record{k.c.version(r)}, Commanded: commanded}))
 		}
@@ -66,4 +68,32 @@ func TestOnlyWantedElectionsAcceptLoss(t *testing.T) {
 	f("tiered", false, true, true)
 	f("tiered", false, false, false)
 	f("plain", true, true, false)
+}
+
+func TestAdoption(t *testing.T) {
+	k := withTieredTopic(t)
+	f := func(a safeguard.Adoption, want int16) {
+		t.Helper()
+		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		extension.AdoptTiered.SetJSON(&req.UnknownTags, a)
+		res, _ := k.c.Handle(Context{}, req)
+		if got := res.Response.(*kmsg.AlterPartitionAssignmentsResponse).ErrorCode; got != want {
+			t.Fatalf("%+v gives the error %d, want %d", a, got, want)
+		}
+		k.apply(res)
+	}
+	adoption := func(name string, id kafka.TopicID, epoch kafka.LeaderEpoch) safeguard.Adoption {
+		return safeguard.Adoption{Name: name, ID: id, Partitions: 2, ReplicationFactor: 1, LeaderEpoch: epoch}
+	}
+	id := kafka.TopicID{7}
+	f(adoption("plain", id, 5), kerr.TopicAlreadyExists.Code)
+	f(adoption("new", k.c.Image().Topic("plain").ID, 5), kerr.TopicAlreadyExists.Code)
+	f(adoption("new", kafka.TopicID{}, 5), kerr.InvalidRequest.Code)
+	f(adoption("new", id, 0), kerr.InvalidRequest.Code)
+	f(adoption(kafka.RemoteLogMetadata, id, 5), kerr.InvalidRequest.Code)
+	f(adoption("new", id, 5), 0)
+	f(adoption("new", id, 5), 0)
+	if epoch := k.partition("new", 1).LeaderEpoch; k.c.Image().Topic("new").ID != id || epoch != 5 || !safeguard.IsTiered(k.c.Image(), "new") {
+		t.Errorf("the topic has another id, isn't tiered, or has the epoch %d", epoch)
+	}
 }

@@ -62,7 +62,7 @@ func (c *Controller) CreateTopics(x Context, req *kmsg.CreateTopicsRequest) Resu
 				place = newPlacer(c.opt.Rand, c.usableBrokers())
 			}
 			var add []Record
-			if add, err = c.createTopic(&x, t, &out, place); err == nil {
+			if add, err = c.createTopic(&x, t, &out, place, c.randomID); err == nil {
 				records = append(records, add...)
 			}
 			place = nil // Kafka uses a new placer for each topic
@@ -94,7 +94,7 @@ func together(req kmsg.Request, records []Record, resp kmsg.Response, validateOn
 // (MaxRecords) or by size.
 var ErrTooLarge = kerr.PolicyViolation.With("Unable to perform excessively large batch operation.")
 
-func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, place *placer) ([]Record, error) {
+func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, place *placer, newID func() kafka.TopicID) ([]Record, error) {
 	if err := c.names.checkNew(c.Image(), t.Topic); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 	if err != nil {
 		return nil, err
 	}
-	id := c.randomID()
+	id := newID()
 	records := append([]Record{c.version(&schema.TopicRecord{Name: t.Topic, TopicID: id})}, configRecords...)
 	records = append(records, c.keeper.takeName(t.Topic, id)...)
 	n := len(records)
