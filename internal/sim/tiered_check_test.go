@@ -40,10 +40,11 @@ type tierOracle struct {
 	lastOff kafka.Offset // the last offset of the metadata with tiering off
 	// released has, for each leader epoch, the log start offset that its leader has reached.
 	released map[kafka.LeaderEpoch]kafka.Offset
+	reuseOracle
 }
 
 func newTierOracle() tierOracle {
-	return tierOracle{batches: map[kafka.OffsetAndEpoch]*linkedBatch{}, seen: map[*raftNode]logMarks{}, released: map[kafka.LeaderEpoch]kafka.Offset{}}
+	return tierOracle{batches: map[kafka.OffsetAndEpoch]*linkedBatch{}, seen: map[*raftNode]logMarks{}, released: map[kafka.LeaderEpoch]kafka.Offset{}, reuseOracle: newReuseOracle()}
 }
 
 // logMarks is the state of a log at its last check.
@@ -77,7 +78,8 @@ func (b *linkedBatch) from(offset kafka.Offset) (all []*linkedBatch) {
 
 // releaseUnwanted allows the deletion of all segments while tiering is off, or the topic is gone.
 func (m *tiering) releaseUnwanted() {
-	if remote.ModeOf(m.image(), tieredTopic) != storage.TierOn && !kept.Has(m.image(), m.id.TopicID) && !m.forgotConfigs {
+	isKept := kept.Has(m.image(), m.id.TopicID) && m.image().TopicByID(m.id.TopicID) == nil
+	if remote.ModeOf(m.image(), tieredTopic) != storage.TierOn && !isKept && !m.forgotConfigs {
 		m.lastOff = m.image().Provenance().Offset
 		for _, s := range m.segments() {
 			epoch := s.Epochs[len(s.Epochs)-1].Epoch
@@ -108,6 +110,10 @@ func (m *tiering) checkCatalog(before, after *tiered.Segment) {
 	if before == nil || after == nil {
 		return
 	}
+	m.noteUpload(before, after)
+	if m.standIns[before.ID] {
+		return
+	}
 	deleted := before.State == tiered.CopyFinished && after.State == tiered.DeleteStarted
 	for _, uploaded := range m.tier.uploads[before.ID] {
 		if b := m.known(uploaded); deleted && !m.finished(&m.tier.listed, b) {
@@ -124,6 +130,7 @@ func (m *tiering) check(n *raftNode) {
 		return
 	}
 	log, was := r.Log(), m.seen[n]
+	m.learnMarkers(log)
 	now := logMarks{log, log.Revision(), log.LogStartOffset(), log.LocalStartOffset(), log.EndOffset(), m.last(log)}
 	require(log.Damage() == nil || n.hadFault(log.Partition()), "T6: a broker without a fault finds damage")
 	if now.start > m.expired {

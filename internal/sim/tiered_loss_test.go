@@ -120,7 +120,7 @@ func (m *tiering) giveUpLost() {
 	// notices the loss when its copy is due, and an open transaction holds its upload back.
 	m.set("local.retention.bytes", 0)
 	for id := range int64(plainProducer) {
-		m.produce(m.leader(), id, true)
+		m.produce(m.writer(), id, true)
 	}
 	m.producePlain(12) // a follower must find an upload before it replaces one
 }

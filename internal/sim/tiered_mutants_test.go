@@ -13,6 +13,7 @@ func tieredMutants(caughtBy mutantAdder) {
 		read      = "partition/remote/read.go"
 	)
 	tieredRecoveryMutants(caughtBy)
+	tieredOperationMutants(caughtBy)
 	f := caughtBy(runTiered(tieredEndings...))
 	f("uploaded", "a local segment goes only if it is uploaded", local, "min(confirmed, l.hw.Load())", "l.hw.Load()")
 	f("finished", "an unfinished upload covers nothing", view, "s.State == CopyFinished && p.From", "s.State <= CopyFinished && p.From")

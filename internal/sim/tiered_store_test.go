@@ -244,7 +244,9 @@ func (k catalogClient) Read(_ context.Context, _ int32, from remote.Position) (p
 			page.Next.Offset = o + 1
 		}
 	})
-	if err != nil || from != k.position {
+	// A broker that has freed its copy reads the same records again.
+	known := k.position
+	if overtakes := from.TopicID == known.TopicID && page.Next.TopicID == known.TopicID && page.Next.Offset > known.Offset; err != nil || from != known && !overtakes {
 		return page, err
 	}
 	k.position = page.Next
@@ -252,7 +254,7 @@ func (k catalogClient) Read(_ context.Context, _ int32, from remote.Position) (p
 		k.read = tiered.Catalog{}
 	}
 	for _, v := range page.Values {
-		if r, err := tiered.Decode(v.Bytes); err == nil {
+		if r, err := tiered.Decode(v.Bytes); err == nil && v.Offset >= known.Offset {
 			k.read.Apply(r)
 		}
 	}

@@ -91,7 +91,10 @@ func (m *tiering) setUp() {
 	m.sweeper.stallMetadata(true) // it reads of segments before it knows their topic
 	m.id = tiered.Partition{Topic: tieredTopic, TopicID: m.create(tieredTopic, 1, m.brokers...).ID}
 	m.tier.changed, m.c.data.afterStep = m.checkCatalog, m.check
-	m.c.data.watch = func(*metadata.Image) { m.releaseUnwanted() }
+	m.c.data.watch = func(*metadata.Image) {
+		m.releaseUnwanted()
+		m.noteElection()
+	}
 	m.set("remote.log.delete.on.disable", true)
 	m.set("remote.storage.enable", true)
 	m.set("local.retention.bytes", 400*m.rand.IntN(4))
@@ -193,12 +196,15 @@ func (m *tiering) produce(n *raftNode, id kafka.ProducerID, ends bool) {
 	b.SetPartitionLeaderEpoch(epoch)
 	m.batches[kafka.OffsetAndEpoch{Offset: b.LastOffset(), Epoch: epoch}] = b // a failed append may reach the disk
 	_, _ = m.appendTo(r, sent, origin, nil)
+	if log.EndOffset() > b.BaseOffset() {
+		m.checkReuse(n, b, epoch)
+	}
 	m.check(n)
 }
 
 // producePlain appends some batches on the leader, and returns its log.
 func (m *tiering) producePlain(count int) *storage.Log {
-	n := m.leader()
+	n := m.writer()
 	for range count {
 		m.produce(n, plainProducer, false)
 	}
@@ -282,7 +288,12 @@ func (m *tiering) impose(n *raftNode) {
 	m.Log("n%d is imposed as the leader", n.id)
 	r := schema.NewPartitionChangeRecord()
 	r.TopicID, r.PartitionID, r.Leader, r.ISR = m.id.TopicID, 0, int32(n.id), []int32{int32(n.id)}
-	m.write(r)
+	epoch := m.state().LeaderEpoch + 1
+	m.decided = append(m.decided, epoch)
+	m.write(&schema.ConfigRecord{
+		ResourceType: int8(safeguard.Notes.Type), ResourceName: safeguard.Notes.Name,
+		Name: safeguard.NoteKey(safeguard.AcceptedLossNote, m.id.TopicID, 0), Value: new(fmt.Sprint(epoch)),
+	}, r)
 }
 
 // switchOff sometimes turns tiering off for a moment.
@@ -380,7 +391,7 @@ func (m *tiering) heal() {
 	m.set("local.retention.bytes", 0)
 	m.sleep(2 * time.Second)
 	for id := range int64(plainProducer) {
-		m.produce(m.leader(), id, true)
+		m.produce(m.writer(), id, true)
 	}
 	end := m.producePlain(1).EndOffset()
 	m.until("all records to be only remote (T8)", func() bool {
