@@ -129,10 +129,7 @@ func TestResumedPartition(t *testing.T) {
 	c.consume("a", kgo.ReadUncommitted(), aborted, committed, torn, later)
 	c.consume("a", kgo.ReadCommitted(), committed, later)
 
-	wait.Until(t, "a full ISR", func() bool {
-		out, _ := peer.Tool(peer.Highwater, "topics", "--describe", "--topic", "a", "--bootstrap-server", c.Nodes[0].Addr()).Output()
-		return regexp.MustCompile(`Isr: \d,\d,\d`).Match(out)
-	})
+	c.awaitISR(3)
 	c.Stop(c.Nodes[0])
 	c.consume("a", kgo.ReadCommitted(), committed, later)
 }

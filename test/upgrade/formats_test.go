@@ -73,6 +73,9 @@ func TestFormats(t *testing.T) {
 		"remote findings":          pin.JSON[tiered.Findings](),
 		"tiered resume":            pin.JSON[tiered.Resume](),
 		"tiered resumption":        pin.JSON[tiered.Resumption](),
+		"tiered skip":              pin.JSON[tiered.Skip](),
+		"tiered loss":              pin.JSON[tiered.Loss](),
+		"tiered adoption":          pin.JSON[safeguard.Adoption](),
 		"backup's summary":         pin.JSON[backup.Summary](),
 		"backup's state":           pin.JSON[archive.State](),
 
@@ -158,6 +161,7 @@ func names() map[string]string {
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
 		"lists since 0.6.0":   words(standby.IncompleteList, pair.Deletions, pair.KeptCuts),
 		"border since 0.6.0":  words(logfile.BorderFile, tagsOf(extension.LogBorder, extension.FetchBorder)),
+		"tiers since 0.6.0":   words(safeguard.AcceptedLossNote, tagsOf(extension.SkipRemote, extension.AdoptTiered)),
 		"end of a log":        hex.EncodeToString(logEnd.AppendTo(nil)),
 		"mirror's position":   hex.EncodeToString(position.Record(nil).Extra),
 		"mirror's checkpoint": hex.EncodeToString(mirror.Checkpoint{CopyLog: copyLog}.Record().Extra),

@@ -54,7 +54,6 @@ func TestTieredDivergedGuide(t *testing.T) {
 	keys := s3.Contents().Keys
 	s3.Lose(keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".indexes") })])
 	doctorSays("neither in the store nor on its disk.*offsets 0-9")
-	c.run(`echo '{"version": 1, "partitions": [{"topic": "clicks", "partition": 0, "offset": 10}]}' > lost.json`)
-	c.run("highwater delete-records $CONNECT --offset-json-file lost.json")
+	c.run("highwater skip-lost $CONNECT --topic clicks --partition 0 --offsets 0-9 --yes")
 	c.awaitHealth()
 }

@@ -42,6 +42,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	c.settle()
 	c.page("runbooks/remote-storage", sizes).Await("doctor", fails, shows("0-39"))
 	page.Once("tiered rebuild", shows("Wrote"))
+	c.create("__consumer_offsets", "1", "cleanup.policy=compact") // it outlasts the next disk
 	page.Once("console-consumer", shows("Offset:0"))
 
 	loseDisk(2)
