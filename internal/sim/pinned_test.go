@@ -67,7 +67,7 @@ func mutantSeeds() []mutantSeed {
 			mutant.Edit{"partition/scrub/attempt.go", `a.log.EpochAt(d.First); !readable`, `a.log.EpochAt(d.End - 1); !readable`}},
 
 		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",
-			mutant.Edit{"partition/remote/stats.go", `&tiered.View{Spans: k.Spans}`, `k.View`}},
+			mutant.Edit{"partition/remote/stats.go", `k.served()`, `k.View`}},
 		{tieredLoss, 203170, "tiered-lagging-upload", "a follower that lags and has lost its indexes checks all outcomes before it uploads again",
 			mutant.Edit{"partition/storage/tier_read.go", `max(t.log.LastStableOffset(inherited), min(end, inherited))`, `t.log.LastStableOffset(inherited)`}},
 		{togetherMildly, 1801000807, "tiered-missed-epoch", "an unsynced leader epoch that begins in a lost segment is taken from its upload",

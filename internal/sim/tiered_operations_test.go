@@ -167,7 +167,8 @@ func (m *tiering) undeleteAfter(meanwhile func()) {
 	m.sleep(m.upTo(2 * time.Second))
 	meanwhile()
 	m.until("the restored topic", func() bool {
-		if m.boot(m.brokers...); m.image().TopicByID(m.id.TopicID) != nil {
+		m.boot(m.brokers...)
+		if m.image().TopicByID(m.id.TopicID) != nil {
 			return true
 		}
 		var reports []kept.Report
@@ -233,7 +234,7 @@ func (m *tiering) resumeAfter(loss func()) {
 	}
 }
 
-// skipLostObject loses the last copy of the newest uploads. That must cost only their records (T15).
+// skipLostObject loses the last copy of an upload. That must cost only its records (T15).
 func (m *tiering) skipLostObject() {
 	n, first := m.writer(), m.leader().tiered().Log().EndOffset()
 	end := m.producePlain(20).EndOffset()

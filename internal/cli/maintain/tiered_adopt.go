@@ -153,7 +153,8 @@ func (a *adopter) uploadedPartitions() []*tieredPartition {
 			continue
 		}
 		p := cmp.Or(byIndex[f.Partition.Index], &tieredPartition{Partition: f.Partition, state: kmsg.MetadataResponseTopicPartition{Leader: -1}})
-		if byIndex[p.Index] = p; f.Complete() {
+		byIndex[p.Index] = p
+		if f.Complete() {
 			p.unlisted = append(p.unlisted, f)
 		} else {
 			p.incomplete = append(p.incomplete, f)
@@ -202,7 +203,8 @@ func (a *adopter) examine(p *tieredPartition) error {
 		a.catalog.Apply(tiered.Record{Segment: *s})
 		a.LeaderEpoch = max(a.LeaderEpoch, s.LastEpoch()+1)
 	}
-	if p.unlisted = nil; plan.entries == nil {
+	p.unlisted = nil
+	if plan.entries == nil {
 		return fmt.Errorf("%s; %s", p.describeIncomplete()[0], unreadableAdvice)
 	}
 	log, err := a.chooseLog(p, 0)

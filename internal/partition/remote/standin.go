@@ -35,7 +35,8 @@ func (s *standIn) build(ctx context.Context, p tiered.Partition, id kafka.UUID) 
 	log, aborted, at := s.markers()
 	for epochs := s.history.Between(at, end); len(epochs) > 0; epochs = epochs[1:] {
 		o, next := record.DefaultBatchOptions(epochs[0].Start), end
-		if o.LeaderEpoch = epochs[0].Epoch; len(epochs) > 1 {
+		o.LeaderEpoch = epochs[0].Epoch
+		if len(epochs) > 1 {
 			next = epochs[1].Start
 		}
 		b := record.NewBuilder(o)

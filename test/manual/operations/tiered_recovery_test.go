@@ -3,6 +3,8 @@
 package operations
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -66,4 +68,33 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	const resume = "highwater tiered resume $CONNECT --config /etc/highwater/server.properties --offsets all"
 	c.await("(" + resume + " || true) | grep 'lack objects of segment 0 .*segment 30'")
 	c.run(resume + leaveOut + " | grep 'goes on at offset 30'")
+}
+
+// TestTieredAdoptGuide loses the disks of all nodes.
+func TestTieredAdoptGuide(t *testing.T) {
+	c := newCluster(t)
+	_, properties := startGuideBucket(t, objstoretest.S3Options{})
+	c.add(firstController, properties[0])
+	c.add(1, properties...)
+	c.create("clicks", "1", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
+	client := c.client()
+	for range 45 {
+		c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
+	}
+	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	client.Close() // it must not ask the new cluster for the topic
+	for _, id := range []int{1, firstController} {
+		c.stop(id)
+		c.check(os.RemoveAll(filepath.Join(c.home(id), "data")))
+		c.format(id)
+	}
+	c.start(firstController)
+	c.start(1)
+	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.settle()
+	c.on(1)
+	page := c.page("operations/tiered-storage-adopt")
+	page.Await("tiered rebuild", fails, shows("adopt restores them"), vary(`clicks-\S+:`))
+	page.Once("tiered adopt", shows("Adopted clicks"))
+	page.Await("get-offsets", shows(":41"))
 }
