@@ -83,6 +83,12 @@ func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]
 		if errors.Is(r.Fetch(id, offset+1).Err, kerr.OffsetOutOfRange) {
 			return nil, lacks(id, "ends before offset %d", offset)
 		}
+		// A leader's log can end with a gap, until it appends again.
+		theirs, _, err := r.BorderOf(id)
+		if gap, _ := theirs.NextGivenUp(offset); err == nil && gap.Contains(offset) {
+			a.Resume = gap.End
+			return nil, lacks(id, "has given up offset %d", offset)
+		}
 		return nil, fmt.Errorf("%s %w offset %d", Name(id), ErrUncommitted, offset)
 	}
 	for i := range a.Batches {

@@ -65,3 +65,27 @@ func TestFollowerEndsWithGap(t *testing.T) {
 	f("compacted, a replica is down", true, down, "waits")
 	f("compacted, a replica has the record", true, restored, "a b c d")
 }
+
+// One skip-lost reaches the replicas one after the other. The leader then ends with a gap, and
+// answers like a replica that has not committed the offset.
+func TestSkipAfterLeaderHasSkippedItsEnd(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c |", "", "", "")
+		w.setISR(2, 1, 3)
+		for _, o := range w.nodes {
+			o.flip(o.batches()[2], 40, 0)
+			o.check()
+		}
+		for _, o := range []*node{w.nodes[1], n} {
+			o.steps(4)
+		}
+		for _, o := range []*node{w.nodes[1], n} {
+			w.must(o.replica().AllowSkip(repair.Span{First: 2, End: 3}))
+			o.steps(1)
+			if o.log().Damage() != nil {
+				w.failf("node %d still waits: %+v", o.id, o.replica().Findings())
+			}
+		}
+		n.wantKeys("a b")
+	})
+}
