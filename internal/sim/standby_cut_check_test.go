@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // longestLag is how old a simulated standby's knowledge gets while no broker fails.
@@ -182,12 +183,19 @@ func (s *cutScript) checkOrder(stays map[*work]bool) {
 
 // completeUntil returns a time up to which the standby must know that some partitions are complete.
 func (s *cutScript) completeUntil(partitions ...kafka.TopicPartition) time.Time {
-	if s.brokersFail || s.skewed {
-		return s.proven
-	}
 	until := s.Now
 	for _, p := range partitions {
-		if at := s.stopped[p].Add(-longestLag); p != s.leftOut && at.Before(until) {
+		at := s.stopped[p].Add(-longestLag)
+		if s.brokersFail || s.skewed {
+			at = s.proven
+		}
+		// The last list of topics may be stale, so a recent commit in a deleted one counts as
+		// incomplete.
+		if p.Topic == credits && !s.events.creditsID.IsZero() {
+			at = at.Add(-cut.StaleList * time.Millisecond)
+		}
+		holdsBack := p != s.leftOut || s.brokersFail || s.skewed
+		if holdsBack && at.Before(until) {
 			until = at
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/record/cut"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -200,11 +199,6 @@ func (s *cutScript) losePrimary() map[kafka.TopicPartition][]record.Batch {
 	s.cut, s.paused = true, true
 	for _, p := range s.allPartitions() {
 		s.stop(p)
-	}
-	// The last list of topics may be stale, so a recent commit in a deleted one counts as incomplete.
-	listed, deleted := s.Now.Add(-cut.StaleList*time.Millisecond), kafka.TopicPartition{Topic: credits}
-	if !s.events.creditsID.IsZero() && listed.Before(s.stopped[deleted]) {
-		s.stopped[deleted] = listed
 	}
 	for _, n := range s.east.c.nodes {
 		n.kill()
