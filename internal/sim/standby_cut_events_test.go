@@ -329,7 +329,8 @@ func (s *cutScript) forgetDeletions() {
 	require(start == 1 && slices.Equal(named, []string{jobs + "-0 below offset 2"}), "X10: the jobs start at %d, and the receipt names %q", start, named)
 }
 
-// restoreAfterRejoin restores a topic from the old primary's kept logs, which no promotion has seen.
+// restoreAfterRejoin restores a topic from the old primary's kept logs, which no promotion has
+// seen.
 func (s *cutScript) restoreAfterRejoin() {
 	e := s.events
 	s.east.configure("", safeguard.KeepDeletedKey, "86400000")

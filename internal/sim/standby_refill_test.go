@@ -221,7 +221,8 @@ func reviveOnlyCopy(deletes bool) func(*pairing) {
 		for range 3 {
 			m.put(b, shelf, 0, batchOf(recordtest.Plain(), m.Now, nil, []byte("other")))
 		}
-		if r := b.leaderOf(shelf, 0); deletes {
+		if deletes {
+			r := b.leaderOf(shelf, 0)
 			_, err := r.Log().AdvanceStartOffset(r.HighWatermark())
 			must(err)
 		}

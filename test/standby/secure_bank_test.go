@@ -37,7 +37,7 @@ func TestBankOverTLS(t *testing.T) {
 			fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,APPS://%s,LINK://%s", n.Addr(), secure, l.addr))
 	})
 	_, stop := r.openBank(append(client, "bootstrap.servers="+strings.Join(servers, ","))...)
-	// Transactions stay up to the first time of the receipt, and all other records up to the second.
+	// Transactions stay up to the receipt's first time, and other records up to its second.
 	witnesses := []*witness{r.witness("debits", "committed by"), r.witness("credits", "committed by"), r.witness("transfers", "go back to")}
 	for i := range 10 {
 		r.losePrimary(r.progress)
