@@ -79,7 +79,7 @@ func (m *tiering) checkReuse(n *raftNode, b *linkedBatch, epoch kafka.LeaderEpoc
 		return
 	}
 	for _, s := range m.finishedFrom(b.BaseOffset()) {
-		decided := s.Doomed || s.Fork.State != tiered.NotForked || slices.ContainsFunc(m.decided, func(e kafka.LeaderEpoch) bool { return e > s.LastEpoch() })
+		decided := s.Doomed || s.Fork.State == tiered.ForkReleased || slices.ContainsFunc(m.decided, func(e kafka.LeaderEpoch) bool { return e > s.LastEpoch() })
 		wentOn := b.before != nil && b.before.PartitionLeaderEpoch() > s.LastEpoch()
 		began, seen := m.finishedIn[s.ID]
 		require(decided || wentOn || !seen || began >= m.began || s.LastEpoch() >= epoch,

@@ -99,8 +99,9 @@ func (m *tiering) loseAllDisks() {
 	m.sleep(2 * time.Second)
 
 	uploaded := m.uploadedLogs()[0]
-	require(uploaded.Start <= start && uploaded.Tip.LastEpoch() == epoch, "T13: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
-	at := tiered.ResumePoint{Start: start, Last: uploaded.Tip.Last, LastEpoch: epoch}
+	// A leader that never saw tiering switched off still serves the segments of that sweep.
+	require(uploaded.Start <= max(start, m.expired) && uploaded.Tip.LastEpoch() == epoch, "T13: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
+	at := tiered.ResumePoint{Start: max(start, uploaded.Start), Last: uploaded.Tip.Last, LastEpoch: epoch}
 	m.resume(at)
 	if m.oneIn(2) {
 		m.awaitFullISR()

@@ -194,10 +194,13 @@ func (m *tiering) produce(n *raftNode, id kafka.ProducerID, ends bool) {
 	_, epoch := r.Leads()
 	b.SetBaseOffset(log.EndOffset())
 	b.SetPartitionLeaderEpoch(epoch)
-	m.batches[kafka.OffsetAndEpoch{Offset: b.LastOffset(), Epoch: epoch}] = b // a failed append may reach the disk
+	key := kafka.OffsetAndEpoch{Offset: b.LastOffset(), Epoch: epoch}
+	m.batches[key] = b // a failed append may reach the disk
 	_, _ = m.appendTo(r, sent, origin, nil)
 	if log.EndOffset() > b.BaseOffset() {
 		m.checkReuse(n, b, epoch)
+	} else if m.undeleted && !n.failing && !n.powerless && log.Err() == nil { // a marker may get its offset
+		delete(m.batches, key)
 	}
 	m.check(n)
 }
