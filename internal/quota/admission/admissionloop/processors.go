@@ -52,9 +52,9 @@ type Processors struct {
 	closed   atomic.Bool
 	running  sync.WaitGroup
 
-	measured   atomic.Int64  // processors; math.MaxInt32 without a measurement
-	measuring  atomic.Bool   // whoever sets it may use measuredAt and call setShare
-	measuredAt time.Duration // since began
+	measured  atomic.Int64  // processors; math.MaxInt32 without a measurement
+	measuring atomic.Bool   // whoever sets it may use shortAt and call setShare
+	shortAt   time.Duration // when CPU time was last found short, since began
 }
 
 // system is a scheduler, or the model of a test.

@@ -11,7 +11,8 @@ package admissionloop
 //     counts on twice as many processors as it gets.
 //  2. Otherwise that number can only rise. If the gate is what limits the CPU time, it doubles with
 //     each measurement.
-//  3. After trustTime without a measurement, all processors count again.
+//  3. After trustTime in which no measurement found it starved, or found work held back at a gate
+//     throughout, all processors count again.
 
 import (
 	"math"
@@ -30,7 +31,7 @@ const (
 	starvation = 4
 	// sampleEvery is the pause between two counts of the ready goroutines. It is a guess.
 	sampleEvery = 10 * time.Millisecond
-	// trustTime is how long a measurement holds after the backlog has gone. It is a guess.
+	// trustTime is how long a measurement holds after the shortage has ended. It is a guess.
 	trustTime = 10 * time.Second
 )
 
@@ -42,17 +43,17 @@ func (p *Processors) usable() int {
 // isLimited reports whether Go has more processors than the process can count on.
 func (p *Processors) isLimited() bool { return p.usable() < p.system.processors() }
 
-// reviewShare begins to measure if there is a backlog, and otherwise applies rule 3.
+// reviewShare applies rule 3, and begins to measure if there is a backlog.
 func (p *Processors) reviewShare(at time.Duration, ready int) {
 	if p.system.processors() <= leastProcessors || !p.measuring.CompareAndSwap(false, true) {
 		return
 	}
+	if at-p.shortAt > trustTime {
+		p.setShare(math.MaxInt32)
+	}
 	if p.hasBacklog(ready) {
 		p.running.Go(p.measure)
 		return
-	}
-	if at-p.measuredAt > trustTime {
-		p.setShare(math.MaxInt32)
 	}
 	p.measuring.Store(false)
 }
@@ -66,33 +67,47 @@ func (p *Processors) hasBacklog(ready int) bool {
 func (p *Processors) measure() {
 	defer p.measuring.Store(false)
 	for length := firstMeasureTime; ; length = measureTime {
-		got, fewestReady, ok := p.sample(length)
+		u, ok := p.sample(length)
 		if !ok {
 			return
 		}
-		processors := max(int(math.Ceil(2*got)), leastProcessors)
-		if starved := float64(fewestReady) > starvation*max(got, 1); !starved {
+		at, starved := time.Since(p.began), float64(u.fewestReady) > starvation*max(u.got, 1)
+		if starved || u.heldBack {
+			p.shortAt = at
+		}
+		if p.isLimited() && at-p.shortAt > trustTime {
+			return // reviewShare applies rule 3, and begins with a short measurement
+		}
+		processors := max(int(math.Ceil(2*u.got)), leastProcessors)
+		if !starved {
 			processors = max(processors, int(p.measured.Load()))
 		}
-		p.measuredAt = time.Since(p.began)
 		p.setShare(processors)
 	}
 }
 
-// sample returns the processors whose time the process gets during some time. It returns false as
-// soon as the backlog has gone.
-func (p *Processors) sample(length time.Duration) (got float64, fewestReady int, ok bool) {
+// usage describes the process during one measurement.
+type usage struct {
+	got         float64 // the processors whose time it got
+	fewestReady int
+	heldBack    bool // all the time, clients took turns or handshakes waited
+}
+
+// sample watches the process for some time. It returns false as soon as the backlog has gone.
+func (p *Processors) sample(length time.Duration) (usage, bool) {
 	began, before := time.Now(), p.system.cpuTime()
-	fewestReady = math.MaxInt
+	u := usage{fewestReady: math.MaxInt, heldBack: true}
 	for time.Since(began) < length {
 		time.Sleep(sampleEvery)
 		ready := p.system.ready()
 		if p.closed.Load() || !p.hasBacklog(ready) {
-			return 0, 0, false
+			return usage{}, false
 		}
-		fewestReady = min(fewestReady, ready)
+		u.fewestReady = min(u.fewestReady, ready)
+		u.heldBack = u.heldBack && (p.scarce.Load() || p.handshakes.Waiting() > 0)
 	}
-	return (p.system.cpuTime() - before).Seconds() / time.Since(began).Seconds(), fewestReady, true
+	u.got = (p.system.cpuTime() - before).Seconds() / time.Since(began).Seconds()
+	return u, true
 }
 
 func (p *Processors) setShare(processors int) {

@@ -146,3 +146,32 @@ func TestBurstsAreNoBacklog(t *testing.T) {
 		}
 	})
 }
+
+// A host that was short of CPU time for a moment gets all its processors back, even if it is never
+// idle again.
+func TestMeasurementExpiresUnderModerateLoad(t *testing.T) {
+	withHost(t, 64, 125, func(h *host, p *Processors, load func(int) func()) {
+		defer load(5)()
+		time.Sleep(time.Second)
+		if !p.isLimited() {
+			t.Fatal("the shortage wasn't noticed")
+		}
+		h.millicores.Store(64_000)
+		time.Sleep(trustTime + time.Second)
+		if p.usable() != 64 {
+			t.Errorf("%d processors are in use", p.usable())
+		}
+	})
+}
+
+// Clients that wait show that the measurement is still needed.
+func TestMeasurementHoldsUnderOverload(t *testing.T) {
+	withHost(t, 64, 500, func(_ *host, p *Processors, load func(int) func()) {
+		defer load(100)()
+		for began := time.Now(); time.Since(began) < 2*trustTime; time.Sleep(sampleEvery) {
+			if p.usable() != leastProcessors {
+				t.Fatalf("after %v, %d processors are in use", time.Since(began), p.usable())
+			}
+		}
+	})
+}
