@@ -78,7 +78,11 @@ func (p *Processors) measure() {
 		if p.isLimited() && at-p.shortAt > trustTime {
 			return // reviewShare applies rule 3, and begins with a short measurement
 		}
-		processors := max(int(math.Ceil(2*u.got)), leastProcessors)
+		processors := int(math.Ceil(2 * u.got))
+		if p.handshakes.Waiting() > 0 {
+			processors++ // they leave one to other work, so one alone could never become two
+		}
+		processors = max(processors, leastProcessors)
 		if !starved {
 			processors = max(processors, int(p.measured.Load()))
 		}

@@ -175,3 +175,34 @@ func TestMeasurementHoldsUnderOverload(t *testing.T) {
 		}
 	})
 }
+
+// One handshake at a time uses at most one processor, however many the host could give.
+func TestHandshakesFollowTheShare(t *testing.T) {
+	f := func(millicores int64, want int) {
+		withHost(t, 64, 125, func(h *host, p *Processors, load func(int) func()) {
+			load(100)()
+			h.millicores.Store(millicores)
+			end := time.Now().Add(2 * trustTime)
+			var all sync.WaitGroup
+			defer all.Wait()
+			for range 100 {
+				all.Go(func() {
+					for time.Now().Before(end) {
+						p.Gate(time.Now())
+						turn := p.handshakes.Enter(admission.Background)
+						time.Sleep(time.Millisecond) // until the next one runs
+						h.work(20 * time.Millisecond)
+						turn.Leave()
+					}
+				})
+			}
+			for time.Sleep(3 * time.Second); time.Now().Before(end); time.Sleep(sampleEvery) {
+				if limit := p.handshakes.Stats().Limit; limit != want {
+					t.Fatalf("with %d millicores, %d handshakes may run, want %d", millicores, limit, want)
+				}
+			}
+		})
+	}
+	f(125, 1)
+	f(64_000, 63)
+}
