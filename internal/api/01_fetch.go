@@ -144,7 +144,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
 	}
-	// No client may take the slots for followers' sessions, so claiming a replica ID is not enough.
+	// With ACLs, claiming a replica ID is not enough to take a slot for followers' sessions.
 	broker := follower && b.Authorize.isBroker(r)
 	if broker {
 		r.Conn.Node = true

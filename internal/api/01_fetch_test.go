@@ -920,3 +920,21 @@ func BenchmarkGrowSession(b *testing.B) {
 		})
 	}
 }
+
+// A replica ID alone gives a client none of the followers' slots.
+func TestOnlyBrokersTakeFollowersSessions(t *testing.T) {
+	f := func(isBroker bool, want int) {
+		t.Helper()
+		w := newWorld(t)
+		w.topic(1, "a", 1, 1, 2)
+		w.Authorize = func(_ *rpc.Conn, a auth.Action) bool { return isBroker || a.Name == "a" }
+		req := fetchReq(12, from{1, "a", 0, 0, 0})
+		req.ReplicaID, req.SessionEpoch = 2, 0
+		w.fetch(req)
+		if got := len(w.Sessions.followers); got != want {
+			t.Errorf("followers have %d sessions, want %d", got, want)
+		}
+	}
+	f(true, 1)
+	f(false, 0)
+}
