@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"sync"
 	"time"
 
@@ -159,13 +158,27 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]*progress{}, nil, nil
 		k.stampings = nil
 	}
-	maps.DeleteFunc(a.progress, func(id kafka.TopicIDPartition, _ *progress) bool { return image.TopicByID(id.TopicID) == nil })
+	a.pruneProgressLocked(image)
 	k.incomplete = sync.OnceValue(func() pair.Forks { return pair.Index(standby.IncompleteOf(image).Partitions) })
 	k.state, k.catalog = s, sync.OnceValues(func() (*describe.Catalog, string) {
 		c := standby.CatalogOf(image, a.o.Static)
 		b, _ := json.Marshal(c) // never fails, because quotas are finite
 		return c, fmt.Sprintf("%x", sha256.Sum256(b))
 	})
+}
+
+// pruneProgressLocked forgets the deleted topics, and the source's offsets wherever another broker
+// leads. That one hears of newer ones. If this broker led again without its source, the old ones
+// would hide a loss, and cancel the stored deletions.
+func (a *Agent) pruneProgressLocked(image *metadata.Image) {
+	for id, x := range a.progress { // in any order
+		t := image.TopicByID(id.TopicID)
+		if t == nil {
+			delete(a.progress, id)
+		} else if p, _ := t.Partition(id.Partition); p.Leader != a.o.ID && p.Leader != kafka.NoBroker {
+			x.heard = false
+		}
+	}
 }
 
 func (a *Agent) snapshot() known {
