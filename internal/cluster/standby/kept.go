@@ -31,6 +31,16 @@ func Revives(img *metadata.Image, t describe.Topic) bool {
 	return !t.Tiered && img.TopicByID(t.ID) == nil && kept.Has(img, t.ID)
 }
 
+// keptOf returns the names under which a cluster keeps topics of a catalog.
+func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
+	for _, t := range c.Topics {
+		if entry, isKept := kept.Get(img, t.ID); isKept && !entry.Restoring {
+			names = append(names, entry.Name)
+		}
+	}
+	return names
+}
+
 // NeedsKept reports whether the next step needs View.Kept.
 func (v *View) NeedsKept() bool {
 	if v.State.Role != pair.Standby {

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
@@ -56,6 +57,12 @@ func TestFollowRefuses(t *testing.T) {
 	f(kafkas, empty, "the ids 1")
 	f(kafkas, empty, "In this cluster, nodes [1 2 3]")
 	f(empty, kafkas, "In the source, nodes [1 2 3]")
+
+	var deleted []schema.Record
+	for _, r := range (kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}).Write(kept.Layout{Partitions: make([]kept.Partition, 1)}) {
+		deleted = append(deleted, r)
+	}
+	f(imageOf(t, deleted...), imageOf(t, orders("a", "b")...), "keeps deleted copies of the source's topics: orders")
 }
 
 func TestTopicBecomesTiered(t *testing.T) {
