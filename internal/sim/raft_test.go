@@ -26,7 +26,7 @@ var (
 	budgetFlag    = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
 	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
 	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail, one line each")
-	findFlag      = flag.String("find", "", "list the seeds that raise this counter, or have this excuse")
+	findFlag      = flag.String("find", "", "list the seeds that raise this counter, or have this excuse; | separates several")
 )
 
 // simulation runs a cluster in w. The error is the first violation.
@@ -54,6 +54,15 @@ func TestRaft(t *testing.T) {
 		"voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised",
 		"elections with mixed versions", "rolling upgrades finished", "bits flipped", "flipped bits found", "backups restored", "disk errors",
 		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks", "clocks set forward", "clocks set back")
+}
+
+// printFound prints which of the situations in -find a run has met.
+func printFound(t *testing.T, w *World, c *RaftCluster) {
+	for wanted := range strings.SplitSeq(*findFlag, "|") {
+		if c.Stats[wanted] > 0 || slices.Contains(w.excuses, Excuse(wanted)) {
+			fmt.Printf("%s: seed %d meets %q, with %d events and the excuses %q\n", t.Name(), w.Seed, wanted, w.Events, w.excuses)
+		}
+	}
 }
 
 // sweep runs seeds in parallel: as many of the usual number as package effort says, or -seeds. It
@@ -85,9 +94,7 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]
 					return
 				}
 				w, c := checkSeed(t, run, *firstFlag+i)
-				if c.Stats[*findFlag] > 0 || slices.Contains(w.excuses, Excuse(*findFlag)) {
-					fmt.Printf("%s: seed %d meets it, with %d events and the excuses %q\n", t.Name(), w.Seed, w.Events, w.excuses)
-				}
+				printFound(t, w, c)
 				mu.Lock()
 				ends.add(w)
 				events += w.Events
