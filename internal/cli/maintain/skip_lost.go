@@ -85,6 +85,9 @@ func skipLostCommand(m *maintenance) error {
 	if slices.ContainsFunc(brokers, func(id kafka.BrokerID) bool { return slices.ContainsFunc(lost[id], hasUnknownOutcome) }) {
 		m.Env.Println("Warning: " + repair.UnknownOutcome + ".")
 	}
+	if strings.Contains(view.Configs[tp.Topic]["cleanup.policy"], "compact") {
+		m.Env.Println("Warning: the topic is compacted, so deleted keys can come back, perhaps only on some replicas.")
+	}
 	if err := m.confirm(); err != nil {
 		return err
 	}

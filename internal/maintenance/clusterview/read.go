@@ -250,7 +250,7 @@ func (s Reader) readConfigs(v *View) error {
 	const minISR = "min.insync.replicas"
 	v.Configs = map[string]map[string]string{}
 	byTopic := map[string]map[kafka.BrokerID]int{}
-	names := append([]string{minISR, uncleanKey, client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
+	names := append([]string{minISR, uncleanKey, "cleanup.policy", client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
 	for id, r := range v.Reports {
 		if r.Metadata == nil || len(r.Metadata.Topics) == 0 {
 			continue

@@ -571,7 +571,7 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	}
 	was := w.contiguous
 	w.contiguous = false
-	if p.policy == policyCompacted || p.policy == policyUnknown && !between || p.policy != policyNotCompacted && !was {
+	if first <= p.border || p.policy == policyCompacted || p.policy == policyUnknown && !between || p.policy != policyNotCompacted && !was {
 		return
 	}
 	severity := Warning

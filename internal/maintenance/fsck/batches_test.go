@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -58,6 +59,11 @@ func TestGap(t *testing.T) {
 				strings.Contains(f.WayOut, "backup") && (f.Highwater == "") == (c.highwater == "") && strings.Contains(f.Highwater, c.highwater)
 		}) {
 			t.Errorf("clean %v:\n%s", c.clean, textOf(r, Warning))
+		}
+		next, _, _ := logfile.ParseSegmentName(bases[2] + ".log")
+		putFile(t, m, dir+"/"+logfile.BorderFile, logfile.EncodeBorder(border.Border{Offset: next}))
+		if r := runCheck(t, m, dir); slices.ContainsFunc(r.Findings, func(f *Finding) bool { return f.Check == "gap" }) {
+			t.Errorf("a gap below the border is reported:\n%s", textOf(r, Warning))
 		}
 	}
 }

@@ -47,6 +47,8 @@ type partition struct {
 	policy                                        cleanupPolicy
 	newestSnapshot                                kafka.Offset // metadata log: its end, or 0
 
+	border kafka.Offset // below it, a cleaner may have removed records
+
 	// tiered is set if the log may start below its first segment.
 	tiered bool
 	// localStart is the base offset of the first segment, or 0. It outlasts segments.
@@ -199,7 +201,12 @@ func (p *partition) list() bool {
 		case name == logfile.LostEpochsFile:
 			p.findings.add(Warning, p.name(name), "leader-epochs", "can't find the remote records of the lost epochs, and may delete them.", "the epoch history of this tiered log may not reach back to its start").
 				Highwater = "restores it from remote storage."
-		case name == logfile.ResumeFile, name == logfile.BorderFile: // a start ignores a damaged one
+		case name == logfile.ResumeFile: // a start ignores a damaged one
+		case name == logfile.BorderFile: // likewise
+			text, _ := p.fs.ReadFile(p.name(name), logfile.MaxMetaSize)
+			if b, err := logfile.DecodeBorder(text); err == nil {
+				p.border = b.Offset
+			}
 		case name == logfile.SegmentListFile:
 			listed = true
 		case storage.IsMissingMark(name):

@@ -73,19 +73,28 @@ func (r *Replicas) gather(s Span, own border.Border, found *search, add func(Bat
 // their records to one that has compacted them. If there is neither, they are lost.
 func (r *Replicas) gatherNext(floor kafka.Offset, s Span, found *search, add func(Batch) error) (kafka.Offset, error) {
 	var answers []error
-	cleaner := kafka.NoBroker
+	cleaner, lostUntil := kafka.NoBroker, s.End
 	for _, id := range r.Others {
 		batches, err := r.read(id, s.First)
 		if whole := wholeBatches(batches, floor, s); len(whole) > 0 {
 			return whole[len(whole)-1].Last + 1, found.take(id, whole, add)
 		}
-		if len(batches) > 0 {
-			var compacted bool
-			if compacted, err = r.hasCompacted(id, batches[0], s.First); compacted && cleaner == kafka.NoBroker {
-				cleaner = id
-			}
+		if len(batches) == 0 {
+			answers = append(answers, err)
+			continue
 		}
-		answers = append(answers, err)
+		theirs, _, err := r.BorderOf(id) // after the batch, because it may rise at any time
+		if err != nil {
+			answers = append(answers, &failedFetch{id, err})
+			continue
+		}
+		answers = append(answers, lacks(id, "has no record at offset %d", s.First))
+		if hasCompacted(theirs, batches[0], s.First) && cleaner == kafka.NoBroker {
+			cleaner = id
+		}
+		if gap, _ := theirs.NextGivenUp(s.First); gap.Contains(s.First) && theirs.MayBeCompacted(gap.End) {
+			lostUntil = min(lostUntil, gap.End)
+		}
 	}
 	found.compacted = found.compacted || cleaner != kafka.NoBroker
 	if !allFinal(answers) {
@@ -99,7 +108,7 @@ func (r *Replicas) gatherNext(floor kafka.Offset, s Span, found *search, add fun
 		}
 		return c.Next, err
 	}
-	end, err := r.resumption(s.First, s.End)
+	end, err := r.resumption(s.First, lostUntil)
 	found.lost, found.why = append(found.lost, Span{First: s.First, End: end}), joined(answers)
 	return end, err
 }
@@ -130,17 +139,11 @@ func wholeBatches(batches []Batch, floor kafka.Offset, s Span) []Batch {
 }
 
 // hasCompacted reports whether a cleaner may be the reason why a replica's first batch from an
-// offset on is not whole. The error is final if the replica has answered. Its border is asked for
-// after the batch, because it may rise at any time.
-func (r *Replicas) hasCompacted(id kafka.BrokerID, first Batch, offset kafka.Offset) (bool, error) {
-	theirs, _, err := r.BorderOf(id)
-	if err != nil {
-		return false, &failedFetch{id, err}
-	}
+// offset on is not whole.
+func hasCompacted(theirs border.Border, first Batch, offset kafka.Offset) bool {
 	isThinned := first.First <= offset && !first.Full
 	hasGap := first.First > offset
-	compacted := isThinned && !theirs.IsGivenUp(offset) || hasGap && theirs.MayBeCompacted(offset)
-	return compacted, lacks(id, "has no record at offset %d", offset)
+	return isThinned && !theirs.IsGivenUp(offset) || hasGap && theirs.MayBeCompacted(offset)
 }
 
 // holding has the answers to the question who has a whole range, with or without gaps.

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // loss has committed offsets of a range that every other replica has answered that it lacks, for
@@ -23,7 +26,7 @@ func (q *inquiry) planLoss(v Verdict, l loss) Plan {
 	}
 	return Plan{
 		Verdict: v, Holders: q.held.holders, Lost: l.spans, Aborts: l.aborts, Why: q.all.why,
-		Fill: q.all.fill, Size: q.all.size, Compacted: q.mayBeCompacted() && q.all.size > 0,
+		Fill: q.all.fill, Size: q.all.size, Compacted: q.mixes(),
 	}
 }
 
@@ -47,6 +50,9 @@ func (q *inquiry) findLoss() (l loss, err error) {
 		return l, nil
 	}
 	if err := q.confirmLost(l.spans); err != nil {
+		return l, err
+	}
+	if err := q.awaitLessCleaned(l.spans[0].First); err != nil {
 		return l, err
 	}
 	l.aborts, err = q.askAborts(l.spans)
@@ -73,11 +79,30 @@ func (r *Replicas) confirmLost(lost []Span) error {
 	return nil
 }
 
+// awaitLessCleaned returns an error if another replica should give a lost offset up first, and then
+// be the donor. A patch brings back the records whose tombstones this log's cleaner has removed, so
+// the replica with the lowest border makes it.
+func (q *inquiry) awaitLessCleaned(lost kafka.Offset) error {
+	for _, id := range q.Others {
+		if !q.mixes() || !slices.Contains(q.ISR, id) {
+			continue
+		}
+		theirs, _, err := q.BorderOf(id)
+		if err != nil {
+			return &failedFetch{id, err}
+		}
+		if theirs.Offset < q.Border.Offset && !theirs.IsGivenUp(lost) {
+			return fmt.Errorf("%s has compacted less, and must give offset %d up first", Name(id), lost)
+		}
+	}
+	return nil
+}
+
+// mixes reports whether a patch would put batches of another log into a compacted part.
+func (q *inquiry) mixes() bool { return q.mayBeCompacted() && q.all.size > 0 }
+
 // needsNoOperator reports whether the lost offsets of the range may be given up unasked. Only
 // corrupt bytes are worth an operator's look: a missing file may be gone on purpose, and a tear is
 // part of what a power failure takes. But batches of another log may be mixed into a compacted part
 // only on request.
-func (q *inquiry) needsNoOperator() bool {
-	mixes := q.mayBeCompacted() && q.all.size > 0
-	return q.d.Kind != Corrupt && !mixes
-}
+func (q *inquiry) needsNoOperator() bool { return q.d.Kind != Corrupt && !q.mixes() }

@@ -109,9 +109,8 @@ func keepsHeld(name string) error {
 		theirs[0].Full = c.full
 		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
 	})
-	r.BorderOf = borderAt(900)
-	for _, own := range []kafka.Offset{0, 900} {
-		r.Border = border.Border{Offset: own}
+	for _, at := range []struct{ own, theirs kafka.Offset }{{0, 0}, {0, 900}, {900, 900}} {
+		r.Border, r.BorderOf = border.Border{Offset: at.own}, borderAt(at.theirs)
 		for _, s := range r.Plan(Range{Span: span(10, 900), Kind: Missing}).Lost {
 			if s.First <= c.offset && c.offset < s.End {
 				return fmt.Errorf("%v is lost, but a replica has offset %d", s, c.offset)
@@ -200,7 +199,7 @@ func TestMutants(t *testing.T) {
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
-		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `compacted := isThinned && !theirs.IsGivenUp(offset) || hasGap &&`, `compacted := false && isThinned && hasGap &&`}}},
+		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `return isThinned && !theirs.IsGivenUp(offset) || hasGap &&`, `return false && isThinned && hasGap &&`}}},
 		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/search.go", `batches[0].Last < s.End {`, `batches[0].Last <= try {`}}},
 		{Name: "GuessDamageEnd", Rule: "a search goes on where the damage ends", Edits: []mutant.Edit{{"partition/repair/search.go", `case a.Resume > try:`, `case false:`}}},
 	}, func(name string, seed uint64) error {
@@ -238,7 +237,7 @@ func TestLostCompacted(t *testing.T) {
 	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, corrupt, missing Verdict) {
 		t.Helper()
 		r := replicas(nil)
-		r.Others, r.Border.Offset = []kafka.BrokerID{2, 3}, 900
+		r.Others, r.Border.Offset, r.BorderOf = []kafka.BrokerID{2, 3}, 900, borderAt(900)
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if damaged(from, offset) {
 				return Answer{Err: kerr.CorruptMessage}

@@ -7,9 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // The damage lies below the border. A gap above it, which no scan has seen yet, hides a tombstone.
@@ -161,5 +164,57 @@ func TestMoveAcrossCopy(t *testing.T) {
 		if first.BaseOffset() != 2 {
 			w.failf("the moved log begins at offset %d, which was deleted", first.BaseOffset())
 		}
+	})
+}
+
+// All replicas have lost b's tombstone. Node 2 has also lost c, whose tombstone its cleaner has
+// removed. A patch from node 1, which has never cleaned, would bring c back.
+func TestLeastCleanedSkipsFirst(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a c x -b | -c d | e", "", "c -c", "c -c")
+		w.setISR(2, 1, 3)
+		for _, o := range w.nodes {
+			all := o.batches()
+			tombstone := slices.IndexFunc(all, func(b stored) bool { return b.BaseOffset() == 3 })
+			o.flip(all[tombstone], 66, 0)
+			if o != n {
+				o.flip(all[tombstone-1], 66, 0)
+			}
+			o.check()
+		}
+		for range 2 {
+			var asked []*node
+			for _, o := range w.nodes {
+				if o.steps(4 * stuckAttempts); o.replica().AllowSkip(repair.Span{First: 3, End: 4}) == nil {
+					asked = append(asked, o)
+				}
+			}
+			for _, o := range slices.Backward(asked) {
+				o.steps(1)
+			}
+		}
+		for _, o := range w.nodes {
+			if keys := o.keys(); slices.Contains(keys, "c") != slices.Contains(keys, "-c") {
+				w.failf("node %d has %v", o.id, keys)
+			}
+		}
+	})
+}
+
+// The others have given b up, and compacted c. This log doesn't know the first, as after an upgrade.
+func TestLossEndsWhereCompactionBegins(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a b c d | -c | e", "", "b c -c", "b c -c")
+		for _, o := range w.nodes[1:] {
+			o.whileStopped(func() {
+				theirs := border.Border{Offset: 5}.With(border.Span{First: 1, End: 2})
+				w.must(vfs.WriteFileAtomic(o.disk, logPath, logfile.BorderFile, logfile.EncodeBorder(theirs)))
+			})
+		}
+		n.zero(n.batches()[1], 0, 100)
+		n.check()
+		w.setISR(2, 1, 3)
+		n.steps(15)
+		n.wantKeys("a d -c e")
 	})
 }

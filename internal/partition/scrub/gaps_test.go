@@ -407,12 +407,13 @@ func laggingModel(t testing.TB, seed uint64) error {
 	return w.try(func() {
 		w.script("a b c x | d -b x e", "b -b e", "b -b", "")
 		n, leader := w.nodes[0], w.nodes[1]
+		w.setISR(2, 3)
 		w.must(n.log().TruncateTo(5, w.now))
 		w.must(n.replica().AppendFetched(w.now, position(n), replica.Fetched{HighWatermark: w.end()}))
 		n.zero(n.batches()[1], 0, 100)
 		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o == leader] }
 		n.check()
-		n.steps(2)
+		n.steps(4 * stuckAttempts)
 		w.asked = nil
 		n.steps(2)
 		n.append(w.history[6])

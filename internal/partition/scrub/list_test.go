@@ -79,7 +79,7 @@ func digestModel(t testing.TB, seed uint64) error {
 func movedInGapModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, true)
 	return w.try(func() {
-		w.script("a x x b c | d", "x", "x", "x")
+		w.script("a x x b x c | d", "x", "x", "x")
 		n := w.nodes[0]
 		n.flip(n.batches()[1], 7, int(seed%2))
 		w.settle()

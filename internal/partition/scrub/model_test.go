@@ -542,7 +542,7 @@ func TestMutants(t *testing.T) {
 	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "repair/donor.go", `!slices.Contains(q.ISR, id)`, `!slices.Contains(q.Others, id)`)
 	add("CopyFromFollower", "a log that lags takes only its leader as a donor", laggingModel, "repair/donor.go", `q.Lagging &&`, `false &&`)
 	add("CopySameLoss", "a donor without a border needs all answers", sourceCase("a stopped replica may have the file"), "repair/donor.go", `err == nil && !sent {`, `false && !sent {`)
-	add("DropRestoredRecords", "a restored file keeps the records that were given up", sourceCase("a restored file in a log without a cleaner"), "repair/gather.go", `q.d.Kind == Replaced {`, `false {`)
+	add("DropRestoredRecords", "a restored file keeps the records that were given up", sourceCase("the others have the restored record too"), "repair/gather.go", `q.d.Kind == Replaced {`, `false {`)
 	add("CopyEndsInTransaction", "a copy goes on until its transactions have ended", abortAboveCutModel, "restore/copy.go", `len(open) == 0 ||`, `true ||`)
 	add("KeepCleanedOffset", "the cleaner sees a donor's records", staleCleanerModel, "storage/rewrite_repair.go", `err == nil && with.Compacted {`, `false {`)
 	add("DropTombstone", "a cleaner's gap is no loss", sourceCase("the manual's example"), "repair/gather.go", `hasGap && theirs.MayBeCompacted(offset)`, `hasGap && false`)

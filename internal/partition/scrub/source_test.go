@@ -196,7 +196,7 @@ var sources = map[string]func(w *world, n *node){
 	},
 	// An operator has restored a file, but not deleted the list. It looks like a stale one.
 	"a restored file": func(w *world, n *node) {
-		n.restoreOnlyCopy()
+		n.restoreOnlyCopy("only x")
 		n.allowCopy()
 		n.wantKeys("a c d")
 		if !n.hasFileWith(logPath, "only") {
@@ -204,7 +204,7 @@ var sources = map[string]func(w *world, n *node){
 		}
 	},
 	"a restored file without the list": func(w *world, n *node) {
-		n.restoreOnlyCopy()
+		n.restoreOnlyCopy("only x")
 		n.whileStopped(n.removeList)
 		w.settle()
 		n.wantKeys("a only x c d")
@@ -212,7 +212,14 @@ var sources = map[string]func(w *world, n *node){
 	"a restored file in a log without a cleaner": func(w *world, n *node) {
 		n.config.Compact, w.givesUp = false, true
 		n.restart()
-		n.restoreOnlyCopy()
+		n.restoreOnlyCopy("only x")
+		n.allowCopy()
+		n.wantKeys("a only x c d")
+	},
+	"the others have the restored record too": func(w *world, n *node) {
+		n.config.Compact, w.givesUp = false, true
+		n.restart()
+		n.restoreOnlyCopy("")
 		n.allowCopy()
 		n.wantKeys("a only x c d")
 	},
@@ -301,8 +308,8 @@ func (n *node) wantRestSkipped() {
 	n.wantKeys("a b c d")
 }
 
-func (n *node) restoreOnlyCopy() {
-	n.script("a only x c | d", "only", "only x", "only x")
+func (n *node) restoreOnlyCopy(othersLack string) {
+	n.script("a only x c | d", "only", othersLack, othersLack)
 	name := path.Base(n.segments()[0])
 	n.whileStopped(func() { n.must(vfs.WriteFileAtomic(n.disk, logPath, name, slices.Concat(n.history[:4]...))) })
 	n.check()

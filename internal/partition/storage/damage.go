@@ -250,9 +250,11 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 // takeLocked.
 func (h Health) scanStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*scanner)) error {
 	l := h.log
-	l.mu.Lock() // waits for a running truncation
+	l.flushing.Lock() // during a swap, the names of a new segment's indexes are still the old one's
+	l.mu.Lock()       // waits for a running truncation
 	v, generation, err := h.newScanner(s), l.generation.Load(), l.closed
 	l.mu.Unlock()
+	l.flushing.Unlock()
 	if err != nil {
 		return err
 	}
