@@ -29,7 +29,7 @@ func (d *partitions) callOperator() bool {
 			continue
 		}
 		for _, m := range slices.Concat(p.ISR, p.ELR, p.LastKnownELR) {
-			if n := d.c.node(m); n.lostFile(ownPartition(id)) && n.logOf(id) == nil && d.mayLackEnd(n, id) {
+			if n := d.c.node(m); n.hadFault(ownPartition(id)) && n.logOf(id) == nil && d.mayLackEnd(n, id) {
 				d.c.Stats["restarts for an offline log"]++
 				n.restart()
 				return true

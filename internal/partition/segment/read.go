@@ -22,8 +22,9 @@ func (s *Segment) Locate(f vfs.File, offset kafka.Offset, limit int64) (header B
 }
 
 // CheckTruncation reads the batch headers that Truncate(offset) needs. It ignores the places that
-// are known from recent appends, because the file may have changed since.
-func (s *Segment) CheckTruncation(f vfs.File, offset kafka.Offset) error {
+// are known from recent appends, because the file may have changed since. The segment ends before
+// the offset end.
+func (s *Segment) CheckTruncation(f vfs.File, offset, end kafka.Offset) error {
 	place, ok, err := s.locateInFile(f, offset, s.Size())
 	if err != nil {
 		return err
@@ -31,7 +32,11 @@ func (s *Segment) CheckTruncation(f vfs.File, offset kafka.Offset) error {
 	if ok {
 		offset = min(offset, place.Base)
 	}
-	_, _, err = s.locateInFile(f, max(offset-1, s.Base), s.Size())
+	last := max(offset-1, s.Base)
+	if place, ok, err = s.locateInFile(f, last, s.Size()); ok && place.Base > last {
+		// A gap may be an earlier batch whose offset has risen. Too much would then be removed.
+		return s.CheckAround(f, last, end, s.Size())
+	}
 	return err
 }
 

@@ -85,7 +85,7 @@ func (h Health) checkTruncation(offset kafka.Offset) error {
 		return nil
 	}
 	defer s.File.Release()
-	if err := s.CheckTruncation(f, offset); h.repairable(err) {
+	if err := s.CheckTruncation(f, offset, v.baseAfter(s)); h.repairable(err) {
 		h.suspectFile(err)
 		return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", h.log.partition, err)
 	}

@@ -416,3 +416,18 @@ func TestTruncationInDamagedRecentAppends(t *testing.T) {
 		t.Errorf("the truncation returned %v, and the log's error is %v", err, l.Err())
 	}
 }
+
+// An early batch whose offset has risen looks like the first one after a gap. A truncation there
+// would take committed records from a replica in the ISR.
+func TestTruncationAtMovedBatch(t *testing.T) {
+	for _, bit := range []int64{4 * 8, 7*8 + 2} { // to offset 2^24, and to offset 4
+		fsys := vfs.NewMem()
+		_, l := faultLog(t, fsys, DefaultConfig())
+		numbered(t, l, 10)
+		end := l.EndOffset()
+		must(t, fsys.FlipBit(l.Path()+"/00000000000000000000.log", bit))
+		if err := l.TruncateTo(4, time.UnixMilli(1000)); !errors.Is(err, kerr.KafkaStorageError) || l.EndOffset() != end {
+			t.Errorf("bit %d: the truncation returned %v, and the log ends at %d", bit, err, l.EndOffset())
+		}
+	}
+}
