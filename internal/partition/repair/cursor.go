@@ -92,13 +92,8 @@ func (r *Replicas) copyFrom(id kafka.BrokerID, s Span, add func(Batch) error) er
 	return c.readTo(r, s.End, add)
 }
 
-// Verify reads the replica's batches again. It returns ErrDiffers unless they are those that the
-// cursor has passed.
-func (c *Cursor) Verify(r *Replicas) error {
-	again := Cursor{From: c.From, Next: c.start}
-	err := again.readTo(r, c.Next, func(Batch) error { return nil })
-	if err == nil && again.digest != c.digest {
-		return ErrDiffers
-	}
-	return err
-}
+// Again returns a cursor for reading the batches that c has passed once more.
+func (c *Cursor) Again() Cursor { return Cursor{From: c.From, Next: c.start} }
+
+// SameAs reports whether two cursors have passed the same batches.
+func (c *Cursor) SameAs(other *Cursor) bool { return c.digest == other.digest }

@@ -52,9 +52,6 @@ func (q *inquiry) findLoss() (l loss, err error) {
 	if err := q.confirmLost(l.spans); err != nil {
 		return l, err
 	}
-	if err := q.awaitLessCleaned(l.spans[0].First); err != nil {
-		return l, err
-	}
 	l.aborts, err = q.askAborts(l.spans)
 	return l, err
 }
@@ -79,23 +76,14 @@ func (r *Replicas) confirmLost(lost []Span) error {
 	return nil
 }
 
-// awaitLessCleaned returns an error if another replica should give a lost offset up first, and then
+// putsSkipOff reports whether another replica should carry an operator's order out first, and then
 // be the donor. A patch brings back the records whose tombstones this log's cleaner has removed, so
-// the replica with the lowest border makes it.
-func (q *inquiry) awaitLessCleaned(lost kafka.Offset) error {
-	for _, id := range q.Others {
-		if !q.mixes() || !slices.Contains(q.ISR, id) {
-			continue
-		}
+// the replica with the lowest border should make it.
+func (q *inquiry) putsSkipOff() bool {
+	return q.d.SkipCanWait && q.mixes() && slices.ContainsFunc(q.Others, func(id kafka.BrokerID) bool {
 		theirs, _, err := q.BorderOf(id)
-		if err != nil {
-			return &failedFetch{id, err}
-		}
-		if theirs.Offset < q.Border.Offset && !theirs.IsGivenUp(lost) {
-			return fmt.Errorf("%s has compacted less, and must give offset %d up first", Name(id), lost)
-		}
-	}
-	return nil
+		return slices.Contains(q.ISR, id) && (err != nil || theirs.Offset < q.Border.Offset)
+	})
 }
 
 // mixes reports whether a patch would put batches of another log into a compacted part.

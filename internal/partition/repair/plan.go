@@ -53,6 +53,8 @@ type Plan struct {
 
 	Lost   []Span
 	Aborts []AbortedTxn // those that other replicas list for Lost
+	// SkipWaits is set if the operator's order should be kept for the next attempt.
+	SkipWaits bool
 
 	Donor kafka.BrokerID
 	Cut   kafka.Offset // from here on the log has no gap, and a donor's log needn't be taken
@@ -115,7 +117,8 @@ func (q *inquiry) decide() (Plan, error) {
 		return p, err
 	}
 	loss, notLost := q.findLoss()
-	if notLost == nil && (loss.within(q.d.Skip) || q.needsNoOperator()) { // row 2
+	ordered := notLost == nil && loss.within(q.d.Skip)
+	if ordered && !q.putsSkipOff() || notLost == nil && q.needsNoOperator() { // row 2
 		return q.planLoss(GiveUp, loss), nil
 	}
 	donor, noDonor := q.findDonor()
@@ -128,7 +131,9 @@ func (q *inquiry) decide() (Plan, error) {
 		why := fmt.Errorf("broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", other.id, CopyAgain)
 		return Plan{Verdict: BeginAgain, Holders: []kafka.BrokerID{other.id}, Why: why}, nil
 	case notLost == nil && !q.d.Kind.readable():
-		return q.planLoss(Lost, loss), nil
+		p := q.planLoss(Lost, loss)
+		p.SkipWaits = ordered
+		return p, nil
 	case q.mayBeCompacted():
 		return Plan{}, cmp.Or(q.held.unknown, noDonor)
 	}

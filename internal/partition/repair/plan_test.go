@@ -237,7 +237,7 @@ func TestLostCompacted(t *testing.T) {
 	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, corrupt, missing Verdict) {
 		t.Helper()
 		r := replicas(nil)
-		r.Others, r.Border.Offset, r.BorderOf = []kafka.BrokerID{2, 3}, 900, borderAt(900)
+		r.Others, r.Border.Offset = []kafka.BrokerID{2, 3}, 900
 		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
 			if damaged(from, offset) {
 				return Answer{Err: kerr.CorruptMessage}

@@ -56,6 +56,8 @@ type Range struct {
 	Digest uint64
 	// Skip has the offsets that an operator gives up, if they are lost.
 	Skip Span
+	// SkipCanWait is set while that order is new. Another replica may then carry it out first.
+	SkipCanWait bool
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
 }

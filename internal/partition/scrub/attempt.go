@@ -35,6 +35,11 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	if err != nil {
 		return nil, err
 	}
+	if skip == (repair.Span{}) {
+		j.skipSince = time.Time{}
+	} else if j.skipSince.IsZero() {
+		j.skipSince = r.o.Now()
+	}
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	// No follower gets past a leader's damage to commit it. A tear may never have been committed.
 	if a.standing.AwaitsFollowers || l.Health().HasTears() && a.standing.Follows {
@@ -93,8 +98,8 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 			return nil
 		}
 	}
-	if lost := lostIn(plans); a.skip != (repair.Span{}) && lost != nil {
-		a.skipFailed(lost, err)
+	if a.skip != (repair.Span{}) && lostIn(plans) != nil {
+		a.skipFailed(plans, err)
 	}
 	return findingsOf(damage, plans, err)
 }
@@ -107,12 +112,14 @@ func (a *attempt) want(p repair.Plan) {
 	}
 }
 
-// skipFailed keeps an operator's order if another replica has just written a marker in the range.
-func (a *attempt) skipFailed(lost []repair.Span, err error) {
-	if errors.Is(err, repair.ErrDiffers) && a.replica.AllowSkip(a.skip) == nil {
+// skipFailed keeps an operator's order if it waits for another replica, or if that has just written
+// a marker in the range.
+func (a *attempt) skipFailed(plans []repair.Plan, err error) {
+	waits := slices.ContainsFunc(plans, func(p repair.Plan) bool { return p.SkipWaits })
+	if (waits || errors.Is(err, repair.ErrDiffers)) && a.replica.AllowSkip(a.skip) == nil {
 		return
 	}
-	a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lost...), "error", err)
+	a.o.Log.Warn("could not skip lost records", "partition", a.log.Partition(), "offsets", text(lostIn(plans)...), "error", err)
 }
 
 func waits(p repair.Plan) bool { return p.Verdict != repair.Patch && p.Verdict != repair.GiveUp }
@@ -235,7 +242,8 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	}
 	return repair.Range{
 		Span: span(d), Kind: a.kindOf(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment), Size: d.Size, Digest: d.Digest, Skip: a.skip,
-		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
+		SkipCanWait: a.o.Now().Sub(a.skipSince).Abs() < skipPatience,
+		Bytes:       func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
 }
 

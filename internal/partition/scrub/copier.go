@@ -31,6 +31,7 @@ type copying struct {
 	*restore.Copy
 	job        *job
 	cursor     repair.Cursor
+	again      *repair.Cursor // nil until the copy is whole
 	cleanSince kafka.LeaderEpoch
 	began      time.Time
 	next       time.Time // when the rate allows the next batch
@@ -149,14 +150,13 @@ func (c *copier) advance(k *copying) (done bool, _ error) {
 	if err := c.checkDonor(k); err != nil {
 		return false, err
 	}
-	if whole, err := c.read(k, others); !whole || err != nil {
-		return false, err
+	if k.again == nil {
+		if whole, err := c.read(k, others); !whole || err != nil {
+			return false, err
+		}
+		k.again = new(k.cursor.Again())
 	}
-	// A clean or a repair on the donor may have removed a record after it was copied, and its
-	// tombstone before.
-	if err := k.cursor.Verify(others); errors.Is(err, repair.ErrDiffers) {
-		return false, fmt.Errorf("%w; if that recurs, raise the topic's min.cleanable.dirty.ratio until the copy is done", err)
-	} else if err != nil {
+	if same, err := c.readAgain(k, others); !same {
 		return false, err
 	}
 	if err := c.checkDonor(k); err != nil { // all that takes time
@@ -204,20 +204,38 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, err erro
 			return err
 		})
 		if refusal != nil && err == nil {
-			return false, c.refused(k, refusal)
+			return false, c.refused(k, k.cursor.Next, refusal)
 		}
 	}
 	return whole, err
 }
 
-// refused handles a donor's error. It returns nil while that may pass.
-func (c *copier) refused(k *copying, why error) error {
+// readAgain reads the donor's part again for at most a Tick, and reports whether all of it has
+// stayed the same. A clean or a repair there may have removed a record after it was copied, and its
+// tombstone before.
+func (c *copier) readAgain(k *copying, others *repair.Replicas) (same bool, _ error) {
+	for began := c.o.Now(); k.again.Next < k.cursor.Next; k.stalled = (time.Time{}) {
+		if c.o.Now().Sub(began).Abs() >= Tick {
+			return false, nil
+		}
+		if err := k.again.Read(others, k.cursor.Next, func(repair.Batch) error { return nil }); err != nil {
+			return false, c.refused(k, k.again.Next, err)
+		}
+	}
+	if !k.again.SameAs(&k.cursor) {
+		return false, fmt.Errorf("%w; if that recurs, raise the topic's min.cleanable.dirty.ratio until the copy is done", repair.ErrDiffers)
+	}
+	return true, nil
+}
+
+// refused handles a donor's error at an offset. It returns nil while that may pass.
+func (c *copier) refused(k *copying, at kafka.Offset, why error) error {
 	k.stalled = cmp.Or(k.stalled, c.o.Now())
 	mayPass := !repair.IsFinal(why) && !errors.Is(why, repair.ErrDiffers) && !errors.Is(why, ErrStopped)
 	if mayPass && c.o.Now().Sub(k.stalled).Abs() < copyPatience {
 		return nil
 	}
-	k.job.refused[k.cursor.From] = k.cursor.Next
+	k.job.refused[k.cursor.From] = at
 	return why
 }
 

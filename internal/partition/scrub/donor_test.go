@@ -3,10 +3,12 @@ package scrub
 // Each test here has a way in which a copy from a donor could bring a deleted record back.
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
@@ -167,37 +169,83 @@ func TestMoveAcrossCopy(t *testing.T) {
 	})
 }
 
-// All replicas have lost b's tombstone. Node 2 has also lost c, whose tombstone its cleaner has
-// removed. A patch from node 1, which has never cleaned, would bring c back.
+// flipAt damages the batches at some offsets, and lets the node find that.
+func (n *node) flipAt(offsets ...kafka.Offset) {
+	for _, b := range n.batches() {
+		if slices.Contains(offsets, b.BaseOffset()) {
+			n.flip(b, 66, 0)
+		}
+	}
+	n.check()
+}
+
+// skipEverywhere gives all nodes the order at once, as highwater skip-lost does. Node 1 is the last
+// to see it.
+func (w *world) skipEverywhere(steps int) {
+	for _, n := range w.nodes {
+		n.steps(4)
+	}
+	for _, n := range w.nodes {
+		w.must(n.replica().AllowSkip(repair.Span{End: 100}))
+	}
+	for range steps {
+		for _, n := range slices.Backward(w.nodes) {
+			n.steps(1)
+		}
+	}
+}
+
+// All replicas have lost b's tombstone. A patch from node 1, which has never cleaned, would bring c
+// back on the others.
 func TestLeastCleanedSkipsFirst(t *testing.T) {
 	inWorld(t, true, func(w *world, n *node) {
 		w.script("a c x -b | -c d | e", "", "c -c", "c -c")
 		w.setISR(2, 1, 3)
-		for _, o := range w.nodes {
-			all := o.batches()
-			tombstone := slices.IndexFunc(all, func(b stored) bool { return b.BaseOffset() == 3 })
-			o.flip(all[tombstone], 66, 0)
-			if o != n {
-				o.flip(all[tombstone-1], 66, 0)
-			}
-			o.check()
-		}
-		for range 2 {
-			var asked []*node
-			for _, o := range w.nodes {
-				if o.steps(4 * stuckAttempts); o.replica().AllowSkip(repair.Span{First: 3, End: 4}) == nil {
-					asked = append(asked, o)
-				}
-			}
-			for _, o := range slices.Backward(asked) {
-				o.steps(1)
-			}
-		}
+		n.flipAt(3)
+		w.nodes[1].flipAt(2, 3)
+		w.nodes[2].flipAt(2, 3)
+		w.skipEverywhere(15)
 		for _, o := range w.nodes {
 			if keys := o.keys(); slices.Contains(keys, "c") != slices.Contains(keys, "-c") {
 				w.failf("node %d has %v", o.id, keys)
 			}
 		}
+	})
+}
+
+// Node 1 can't skip before it has a donor for offset 1, so the others must not wait for ever.
+func TestSkipWaitsOnlyForAWhile(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a c p q x b r | -c d | e", "", "c -c", "c -c")
+		w.setISR(2, 1, 3)
+		n.flipAt(1, 5)
+		w.nodes[1].flipAt(4, 5)
+		w.nodes[2].flipAt(4, 5)
+		w.skipEverywhere(int(skipPatience / Tick))
+		n.wantKeys("a p q x r -c d e")
+		w.nodes[1].wantKeys("a p q x r d e")
+	})
+}
+
+func TestTimeoutKeepsWholeCopy(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a | b -b c | d", "", "b -b", "b -b")
+		n.purge(false, 1)
+		w.setISR(2, 1, 3)
+		var delayed *copying
+		w.asked = func(*node) error {
+			switch k := n.repairer.copier.current; {
+			case k == nil || k == delayed:
+			case delayed != nil:
+				w.failf("the copy has begun again")
+			case k.again != nil:
+				delayed = k
+				return errors.New("timeout")
+			}
+			return nil
+		}
+		n.steps(15)
+		n.wantKeys("a c d")
 	})
 }
 

@@ -546,7 +546,7 @@ func TestMutants(t *testing.T) {
 	add("CopyEndsInTransaction", "a copy goes on until its transactions have ended", abortAboveCutModel, "restore/copy.go", `len(open) == 0 ||`, `true ||`)
 	add("KeepCleanedOffset", "the cleaner sees a donor's records", staleCleanerModel, "storage/rewrite_repair.go", `err == nil && with.Compacted {`, `false {`)
 	add("DropTombstone", "a cleaner's gap is no loss", sourceCase("the manual's example"), "repair/gather.go", `hasGap && theirs.MayBeCompacted(offset)`, `hasGap && false`)
-	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `err := k.cursor.Verify(others);`, `err := error(nil);`)
+	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!k.again.SameAs(&k.cursor) {`, `false {`)
 	add("CopyInISR", "a log is set aside only outside the ISR", beginAgainModel, "replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", beginAgainModel, "replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
 	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)

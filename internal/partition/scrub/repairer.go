@@ -35,6 +35,7 @@ type job struct {
 	leader      kafka.BrokerID // during that attempt
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
+	skipSince   time.Time // when the operator's order came, or zero without one
 	doubting    doubting
 	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
@@ -57,8 +58,10 @@ const Tick = time.Second
 
 // These values are guesses.
 const (
-	maxPause  = 8 * time.Second
-	lostPause = 20 * time.Second
+	// skipPatience is how long an operator's order waits for a replica that has compacted less.
+	skipPatience = time.Minute
+	maxPause     = 8 * time.Second
+	lostPause    = 20 * time.Second
 	// rereadPause is the time between two checks of a lost range. The disk may have recovered.
 	rereadPause = 10 * time.Minute
 	// suspectPause limits the scans for an error that no scan explains.
