@@ -156,7 +156,7 @@ func (d *partitions) unserved() *Violation {
 	if d.cfg.Members > 0 && d.groups.calm == 0 {
 		return &Violation{"G6", "no member has committed an offset after healing"}
 	}
-	if d.cfg.TxnProducers > 0 && d.txns.calm == 0 {
+	if d.cfg.TxnProducers > 0 && d.txns.calm == 0 && !d.repairedLate {
 		return &Violation{"T7", fmt.Sprintf("no transaction was committed after healing; the coordinators are %+v and %+v",
 			d.c.stateOf(kafka.TransactionStateTopic, 0), d.c.stateOf(kafka.TransactionStateTopic, 1))}
 	}

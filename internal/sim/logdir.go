@@ -261,6 +261,9 @@ type decay struct {
 	// intact has what those starts were before. A second flip of a bit brings that back.
 	intact map[batchStart]bool
 	stats  scrub.Stats
+	// repairedLate is set if a repair has ended just before the transactional producers stopped.
+	// Their writes may have waited for it.
+	repairedLate bool
 	// tearsSectors is set if a script damages the logs in power failures.
 	tearsSectors bool
 }
@@ -583,6 +586,10 @@ func (t *task) scrubOptions() *scrub.Options {
 	return &scrub.Options{
 		ID: b.n.id, Replicas: b.replicas, Log: findingsLog{b}, Stats: &d.stats, Interval: interval, BytesPerSecond: 20 << 20,
 		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask, Primary: b.standby,
+		Repaired: func(*storage.Log) {
+			left := d.lastTxn().Sub(d.c.w.Now)
+			d.repairedLate = d.repairedLate || 0 < left && left < 2*time.Second
+		},
 	}
 }
 

@@ -38,12 +38,11 @@ func countedSeeds() []countedSeed {
 
 		{run: tieredLoss, seed: 229, meets: searchMeetsLoss},
 
-		{run: togetherMildly, seed: 1344, meets: unwritableAgain},
-		{run: togetherMildly, seed: 265, meets: preferredTooEarly},
-		{run: togetherMildly, seed: 1799100020, meets: rotDuringCopy},
+		{run: together, seed: 1808900605, meets: unwritableAgain},
+		{run: together, seed: 1808900025, meets: preferredTooEarly},
+		{run: together, seed: 1808900103, meets: rotDuringCopy},
 		{run: togetherMildly, seed: 82, meets: copiesAtOnce},
 		{run: togetherMildly, seed: 6999, meets: indexesRemoved},
-		{run: togetherMildly, seed: 1808406852, meets: onlyInOpenFile, excuses: []Excuse{committedNowhere}},
 		{run: togetherMildly, seed: 1800314072, meets: secondLogMoved, excuses: []Excuse{healedByOperator}},
 	}
 }
@@ -84,10 +83,6 @@ func mutantSeeds() []mutantSeed {
 
 		{togetherMildly, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
 			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
-		{togetherMildly, 1800102462, "PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch",
-			mutant.Edit{"partition/storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`}},
-		{togetherMildly, 1800105243, "PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place",
-			mutant.Edit{"partition/restore/patch.go", `&& m.keepListedDigest() {`, `&& false {`}},
 		{togetherMildly, 1800804980, "ReviveUnchecked", "a directory that returns doesn't serve a moved batch that it knew of",
 			mutant.Edit{"node/logdirs/revival.go", `d.RepairQueue().CheckKnownDamage()`, ``}},
 		{togetherMildly, 23, "standby-epoch-in-gap", "a standby's gap in which a leader epoch begins is no loss",

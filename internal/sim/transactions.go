@@ -171,11 +171,14 @@ func (d *partitions) lowerTxnVersion() {
 	d.c.anyNode(w.Rand("topic")).visitor().request(req, 1, 5*time.Second, func(kmsg.Response, error) {})
 }
 
+// lastTxn returns when the transactional producers stop.
+func (d *partitions) lastTxn() time.Time { return d.until.Add(-5 * time.Second) }
+
 // again calls f after a short random time, until the workload ends. The last transaction is left
 // open for the coordinator to abort.
 func (p *txnProducer) again(f func()) {
 	w := p.d.c.w
-	if !w.Now.After(p.d.until.Add(-5 * time.Second)) {
+	if !w.Now.After(p.d.lastTxn()) {
 		wait := p.d.pace(w.Rand("txns"))
 		// Sometimes exceed the transaction's timeout, but not after healing, when there is little
 		// time left to commit the transaction that served checks for.

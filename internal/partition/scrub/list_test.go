@@ -89,6 +89,22 @@ func movedInGapModel(t testing.TB, seed uint64) error {
 	})
 }
 
+// movedAndCorruptModel also damages another batch of that segment. Its patch must not hide the move.
+func movedAndCorruptModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a x x b x c e f | d", "x", "x", "x")
+		n := w.nodes[0]
+		n.flip(n.batches()[1], 7, int(seed%2))
+		n.flip(n.batches()[3], 66, 0)
+		w.settle()
+		w.settle()
+		if at := n.batches()[1].BaseOffset(); at != 3 {
+			w.failf("the batch is still at offset %d", at)
+		}
+	})
+}
+
 // wrongListModel gives all replicas a list that is outdated or invented. None may lose a record, or
 // count as incomplete.
 func wrongListModel(t testing.TB, seed uint64) error {

@@ -32,6 +32,7 @@ var models = map[string]func(testing.TB, uint64) error{
 // scripts are fixed histories. The seed only chooses among a few variants.
 var scripts = map[string]func(testing.TB, uint64) error{
 	"digest": digestModel, "long gap": longGapModel, "list alone": listAloneModel, "moved in gap": movedInGapModel, "lagging": laggingModel, "truncated in missing": truncatedInMissingModel,
+	"moved and corrupt": movedAndCorruptModel, "hidden marker": hiddenMarkerModel,
 	"lost at start": lostAtStartModel, "unlinked": unlinkedModel, "removed active": removedActiveModel, "missing marker": missingMarkerModel,
 	"copy": copyModel, "copy limits": copyLimitsModel, "abort above cut": abortAboveCutModel, "stale cleaner": staleCleanerModel, "begin again": beginAgainModel,
 	"follower learns": followerLearnsModel, "unexplained gap": unexplainedGapModel, "moved across border": movedAcrossBorderModel,
@@ -525,6 +526,8 @@ func TestMutants(t *testing.T) {
 	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
 	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
 	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/scan.go", `want.Digest != 0 && want.Digest != v.digest`, `false`)
+	add("PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place", movedAndCorruptModel, "restore/patch.go", `&& m.keepListedDigest() {`, `&& false {`)
+	add("PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch", hiddenMarkerModel, "storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`)
 	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
 	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
 	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/list.go", `s.MissingEnd() == nil {`, `true {`)

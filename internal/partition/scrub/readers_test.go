@@ -150,3 +150,26 @@ func TestReopenedLogKnowsItsDamage(t *testing.T) {
 		n.must(err)
 	})
 }
+
+// hiddenMarkerModel loses the end of a file right after a corrupt batch. The marker that was there
+// is then part of a corrupt range.
+func hiddenMarkerModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.script("a txn b abort | c", "", "", "")
+		n := w.nodes[0]
+		all := n.batches()
+		n.whileStopped(func() {
+			n.flip(all[2], 66, 0)
+			n.cutFile(all[3], 0)
+			n.removeAll(".txnindex")
+		})
+		n.check()
+		read, err := n.log().Read(1, 1, true, n.log().EndOffset())
+		w.must(err)
+		defer read.Release()
+		if aborted, err := n.log().AbortedTxns(nil, &read); err == nil && len(aborted) == 0 {
+			w.failf("the transaction counts as committed")
+		}
+	})
+}
