@@ -53,7 +53,7 @@ type Processors struct {
 	running  sync.WaitGroup
 
 	measured  atomic.Int64  // processors; math.MaxInt32 without a measurement
-	measuring atomic.Bool   // whoever sets it may use shortAt and call setShare
+	measuring atomic.Bool   // the goroutine that sets it may use shortAt and call setShare
 	shortAt   time.Duration // when CPU time was last found short, since began
 }
 
