@@ -62,7 +62,7 @@ func mutantSeeds() []mutantSeed {
 			mutant.Edit{"quorum/raft/leader.go", `!now.Before(l.checkQuorumAt); expired {`, `false; expired {`}},
 		{crowded, 1798702844, "JumpOverRecoveryPoint", "a base offset that flips beyond the recovery point, before zeros, is no unsynced tail",
 			mutant.Edit{"partition/storage/recover.go", `if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset &&`, `if false &&`}},
-		{runTears, 1064, "TornEpochStart", "a leader asks again where an epoch begins, because the first answer may come from a torn replica",
+		{runTears, 282, "TornEpochStart", "a leader asks again where an epoch begins, because the first answer may come from a torn replica",
 			mutant.Edit{"partition/scrub/attempt.go", `a.log.EpochAt(d.First); !readable`, `a.log.EpochAt(d.End - 1); !readable`}},
 
 		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",

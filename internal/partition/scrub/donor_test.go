@@ -249,7 +249,8 @@ func TestTimeoutKeepsWholeCopy(t *testing.T) {
 	})
 }
 
-// The others have given b up, and compacted c. This log doesn't know the first, as after an upgrade.
+// The others have given b up, and compacted c. This log doesn't know the first, as after an
+// upgrade.
 func TestLossEndsWhereCompactionBegins(t *testing.T) {
 	inWorld(t, true, func(w *world, n *node) {
 		w.script("a b c d | -c | e", "", "b c -c", "b c -c")

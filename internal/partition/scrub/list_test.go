@@ -89,7 +89,8 @@ func movedInGapModel(t testing.TB, seed uint64) error {
 	})
 }
 
-// movedAndCorruptModel also damages another batch of that segment. Its patch must not hide the move.
+// movedAndCorruptModel also damages another batch of that segment. Its patch must not hide the
+// move.
 func movedAndCorruptModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, true)
 	return w.try(func() {
