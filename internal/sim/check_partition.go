@@ -375,12 +375,15 @@ func (k *partitionCheck) electable(id int32, state *metadata.Partition) {
 	}
 }
 
-// barred reports whether a member of the ELR knows that it lacks records, and can't be elected for
+// barred reports whether an eligible replica knows that it lacks records, and can't be elected for
 // now. It has lost files, or has been truncated into a missing segment. The check applies again if
 // its broker is unfenced without a report.
 func (k *partitionCheck) barred(r *replica.Replica, id kafka.BrokerID, state *metadata.Partition) bool {
-	if state.InISR(id) || !r.Log().Incomplete() {
+	if !r.Log().Incomplete() {
 		return false
+	}
+	if state.InISR(id) { // it has joined with a missing segment
+		return state.Barred(id)
 	}
 	b, p := k.newest.Broker(id), k.replicas[r]
 	if truncated := p != nil && p.longest >= k.end(r.Partition().Partition); truncated {

@@ -179,6 +179,12 @@ func changeRacks(c *RaftCluster, end time.Time) {
 		n.rack = "abcab"[i : i+1]
 	}
 	c.varySafeguard("racks", 3*time.Second, end, safeguard.MinRacksKey, "1", "2", "2", "2", "3")
+	// A replica doesn't copy its partition again while its rack is needed.
+	c.w.At(end.Add(6*time.Second), func() {
+		for _, n := range c.nodes {
+			c.data.setSafeguard(n, safeguard.MinRacksKey, "1")
+		}
+	})
 	c.varySafeguard("leader-racks", 10*time.Second, end, safeguard.LeaderRacksKey, "", "a", "b,a", "c,b")
 	c.inject("site", 15*time.Second, end, func(r *rand.Rand) { c.separate(sites[0], sites[1], false, upTo(r, longestFault)) })
 }

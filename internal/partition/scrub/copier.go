@@ -156,6 +156,11 @@ func (c *copier) advance(k *copying) (done bool, _ error) {
 		}
 		k.again = new(k.cursor.Again())
 	}
+	// The donor may lack the tombstones of records that a standby has just read here. The standby
+	// allows for that only at a change of leader. While the copy is held up, attempts hand over.
+	if others.Leads {
+		return false, c.holdUp(k, errors.New("this replica could not hand its leadership over"))
+	}
 	if same, err := c.readAgain(k, others); !same {
 		return false, err
 	}
@@ -230,12 +235,20 @@ func (c *copier) readAgain(k *copying, others *repair.Replicas) (same bool, _ er
 
 // refused handles a donor's error at an offset. It returns nil while that may pass.
 func (c *copier) refused(k *copying, at kafka.Offset, why error) error {
-	k.stalled = cmp.Or(k.stalled, c.o.Now())
 	mayPass := !repair.IsFinal(why) && !errors.Is(why, repair.ErrDiffers) && !errors.Is(why, ErrStopped)
-	if mayPass && c.o.Now().Sub(k.stalled).Abs() < copyPatience {
+	if c.holdUp(k, why) == nil && mayPass {
 		return nil
 	}
 	k.job.refused[k.cursor.From] = at
+	return why
+}
+
+// holdUp notes that a copy can't go on. It returns why once that has lasted too long.
+func (c *copier) holdUp(k *copying, why error) error {
+	k.stalled = cmp.Or(k.stalled, c.o.Now())
+	if c.o.Now().Sub(k.stalled).Abs() < copyPatience {
+		return nil
+	}
 	return why
 }
 

@@ -200,7 +200,7 @@ func (w *world) skipEverywhere(steps int) {
 func TestLeastCleanedSkipsFirst(t *testing.T) {
 	inWorld(t, true, func(w *world, n *node) {
 		w.script("a c x -b | -c d | e", "", "c -c", "c -c")
-		w.setISR(2, 1, 3)
+		w.setISR(1, 2, 3)
 		n.flipAt(3)
 		w.nodes[1].flipAt(2, 3)
 		w.nodes[2].flipAt(2, 3)
@@ -265,5 +265,22 @@ func TestLossEndsWhereCompactionBegins(t *testing.T) {
 		w.setISR(2, 1, 3)
 		n.steps(15)
 		n.wantKeys("a d -c e")
+	})
+}
+
+// A standby that has read a's record from the leader would never get its tombstone. It only begins
+// again if the leader changes.
+func TestLeaderTakesNoCompactedPart(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a | -a b | c", "", "a -a", "a -a")
+		n.purge(false, 1)
+		w.setISR(1, 2, 3)
+		n.steps(15)
+		if n.log().Damage() == nil {
+			w.failf("the leader has changed its records within its epoch")
+		}
+		w.setISR(2, 1, 3)
+		n.steps(15)
+		n.wantKeys("b c")
 	})
 }
