@@ -316,7 +316,7 @@ func (c *Cleaner) mapBatch(s *segment.Segment, b record.Batch, pos int64, from k
 }
 
 // eachChecked calls f for the complete batches of a segment from pos onward, until f returns false.
-// It verifies their checksums because a clean computes new ones and would otherwise hide
+// It verifies their checksums and the order of their offsets, because a clean would otherwise hide
 // corruption.
 func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Batch, pos int64) (more bool, err error)) error {
 	file, err := s.File.Use()
@@ -326,7 +326,7 @@ func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Bat
 	defer s.File.Release()
 	scan := segment.ScanBatches(new(s.File.Stream(file, disk.Upkeep, s.Size())), pos, s.Size())
 	defer scan.Close()
-	for {
+	for next := s.Base; ; {
 		b, at, ok, err := scan.Next()
 		if err != nil || !ok {
 			return c.rewrite.ReadFailed(err)
@@ -334,6 +334,10 @@ func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Bat
 		if err := b.Check(); err != nil {
 			return logfile.CorruptAt(file.Name(), at, "%v", err)
 		}
+		if last := b.LastOffset(); last < next || last >= s.Next() {
+			return logfile.CorruptAt(file.Name(), at, "the batch ends at offset %d, but only %d to %d are possible there", last, next, s.Next()-1)
+		}
+		next = b.NextOffset()
 		if more, err := f(b, at); err != nil || !more {
 			return err
 		}

@@ -281,3 +281,17 @@ func listAloneModel(t testing.TB, seed uint64) error {
 		}
 	})
 }
+
+// A segment that was active at a stop has no digest. Its cleaner must not take a batch whose offset
+// has fallen for an old value of its key.
+func TestCleanerKeepsMovedBatch(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a b c", "", "", "")
+		n.restart()
+		w.script("| d", "", "", "")
+		n.flip(n.batches()[0], 0, 7)
+		n.clean()
+		w.settle()
+		n.wantKeys("a b c d")
+	})
+}
