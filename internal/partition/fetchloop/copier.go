@@ -136,6 +136,7 @@ type partition struct {
 	ahead    replica.Position // position after an unwritten response, or zero
 	request  int64            // number of the last request that contained it
 	since    int64            // number of the first request that contained asked
+	epochAt  int64            // number of the first request that contained asked.LeaderEpoch
 	served   int64            // number of the last request that returned records for it
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
@@ -356,6 +357,9 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		if !p.known || at != p.asked {
 			p.since = c.requests
 		}
+		if !p.known || at.LeaderEpoch != p.asked.LeaderEpoch {
+			p.epochAt = c.requests
+		}
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
@@ -450,7 +454,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		for j := range t.Partitions {
 			q := &t.Partitions[j]
 			p := c.partitions[kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}]
-			if p != nil && p.request > request && p.commitsEnd(q) {
+			if p != nil && p.request > request && p.commitsEnd(request, q) {
 				c.take(now, p, &wire.FetchPartitionResponse{HighWatermark: q.HighWatermark, LogStartOffset: q.LogStartOffset, DivergingEpoch: -1, DivergingEndOffset: -1})
 				continue
 			}
@@ -501,8 +505,12 @@ func (p *partition) outdated(request int64, q *wire.FetchPartitionResponse) bool
 }
 
 // commitsEnd reports whether a response repeats the records with which the log ends, and commits
-// them. The response to a later request may then leave the partition out.
-func (p *partition) commitsEnd(q *wire.FetchPartitionResponse) bool {
+// them. The response to a later request may then leave the partition out. A response from an
+// earlier leader epoch doesn't count, because an unclean election may have come in between.
+func (p *partition) commitsEnd(request int64, q *wire.FetchPartitionResponse) bool {
+	if p.epochAt > request {
+		return false
+	}
 	if len(q.Records) == 0 || q.HighWatermark != p.asked.Offset || !p.known || p.truncation != nil {
 		return false
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // A leader without room for a session reads the partitions in the order of the request. Each
@@ -83,7 +84,10 @@ func TestFetchAhead(t *testing.T) {
 
 // newSingle returns a Copier with one partition that has received one record.
 func newSingle(t *testing.T, flushMessages int64) *truncating {
-	f := newFollower(t, newLeader(t), nil)
+	return singleOf(t, newFollower(t, newLeader(t), nil), flushMessages)
+}
+
+func singleOf(t *testing.T, f *follower, flushMessages int64) *truncating {
 	f.loop.Stop() // only c fetches
 	c := &truncating{t: t, now: time.Now(), first: f.follow(0)}
 	config := *c.first.Log().Config()
@@ -144,6 +148,24 @@ func TestHighWatermarkWithRepeatedRecords(t *testing.T) {
 		if got := c.first.HighWatermark(); got != want {
 			t.Errorf("high watermark %d, want %d", got, want)
 		}
+	}
+}
+
+func TestRepeatedRecordsOfEarlierLeaderEpoch(t *testing.T) {
+	f := newFollower(t, newLeader(t), nil)
+	c := singleOf(t, f, 100)
+	c.next()
+	c.answer(records(0, batch(t, 1, 0, "b")))
+	again := schema.NewPartitionChangeRecord()
+	again.TopicID, again.PartitionID, again.Leader = metadatatest.TopicID(1), 0, 1
+	f.apply(again)
+	c.Update(c.now, c.first, true)
+	c.wantFetch(0, 2)
+	q := records(0, batch(t, 1, 0, "b"))
+	q.HighWatermark = 2
+	c.answer(q)
+	if got := c.first.HighWatermark(); got != 0 {
+		t.Errorf("high watermark %d, want 0", got)
 	}
 }
 
