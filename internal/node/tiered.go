@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -76,6 +77,7 @@ func (t *tiers) create(n *Node) error {
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, func() kafka.UUID { return newSegmentID(n) }, t.log
 	o.RecoveryEpochStep, o.DeletesRepeatedUploads = raft.RecoveryEpochStep, runsRelease040
+	o.OfOriginal = func(id kafka.UUID, leader kafka.LeaderEpoch) bool { return isOfOriginal(n, id, leader) }
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
 	o.Cache.MemoryBytes, o.ResponseBytes = budgets.RemoteCache, budgets.RemoteResponses
 	t.loop = tieredloop.New(o)
@@ -187,4 +189,11 @@ func newSegmentID(n *Node) kafka.UUID {
 		return tiered.SignID(randomUUID(), n.dirs.identity.clusterID)
 	}
 	return randomUUID()
+}
+
+// isOfOriginal recognizes the segments that newSegmentID hasn't signed. A topic that was created
+// or adopted after the restore has none of the original's.
+func isOfOriginal(n *Node, segment kafka.UUID, leader kafka.LeaderEpoch) bool {
+	mayBeRestored := pair.Of(n.Image()).Restore.Finished != 0 && leader >= standby.MinRestoredEpoch
+	return mayBeRestored && !tiered.SignedBy(segment, n.dirs.identity.clusterID)
 }

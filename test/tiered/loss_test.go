@@ -236,3 +236,32 @@ func TestResumeMovesGroupsBack(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoredClusterLooksIntoTheBucket shares a prefix with its original. A leader that has lost
+// its log and the catalogue finds its own cluster's uploads, and passes over the original's.
+func TestRestoredClusterLooksIntoTheBucket(t *testing.T) {
+	t.Parallel()
+	properties, backup := peer.TieredInDir(t.TempDir(), 1), "file://"+t.TempDir()
+	old := newCluster(t, 1, peer.Options{Properties: properties})
+	old.Start()
+	old.create("a", 1<<20, 1)
+	old.create("b", 1<<20, 1)
+	old.run(0, "", "backup", "run", "--once", "--store", backup)
+	old.write("b", 2*perSegment+6)
+	old.awaitRemote(old.Nodes[0], "b", perSegment)
+	old.Stop()
+
+	c := newCluster(t, 1, peer.Options{Properties: properties, ClusterID: "AAAAAAAAAAAAAAAAAAAAAg"})
+	c.Start()
+	c.run(0, "", "backup", "restore", "--yes", "--store", backup)
+	c.alter("a", "remote.storage.enable=true", fmt.Sprint("local.retention.bytes=", 1<<19))
+	c.alter("b", "remote.storage.enable=true")
+	c.write("a", 2*perSegment+6)
+	c.awaitRemote(c.Nodes[0], "a", perSegment)
+	c.Stop()
+	c.remove("a-0/*")
+	c.remove("__remote_log_metadata-*/*")
+	c.Start()
+	c.awaitOutput("because the store has records of them", "doctor", "--bootstrap-server", c.Servers())
+	c.write("b", 1)
+}

@@ -67,12 +67,14 @@ func (s *Store) Examine(ctx context.Context, seg *tiered.Segment, sizes map[stri
 }
 
 // HasSegments implements tiered.ListedStore. The manifest is the last object of an upload.
-func (s *Store) HasSegments(ctx context.Context, p tiered.Partition) (found bool, _ error) {
+func (s *Store) HasSegments(ctx context.Context, p tiered.Partition, foreign func(kafka.UUID) bool) (found bool, _ error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	dir := s.opt.Prefix + path.Dir(name(&tiered.Segment{Partition: p})) + "/"
 	err := s.bucket.List(ctx, dir, func(o objstore.Object) {
-		if strings.HasSuffix(o.Key, manifestSuffix) {
+		stem, isManifest := strings.CutSuffix(o.Key, manifestSuffix)
+		_, idText, _ := strings.Cut(path.Base(stem), "-")
+		if id, err := kafka.ParseUUID(idText); isManifest && err == nil && !foreign(id) {
 			found = true
 			stop()
 		}

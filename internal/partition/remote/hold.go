@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -71,8 +70,10 @@ func (m *Manager) compareWithStore(t *task) {
 		return
 	}
 	c.asking, c.asked = true, now
+	epoch, _ := t.leading()
+	foreign := func(id kafka.UUID) bool { return m.o.OfOriginal != nil && m.o.OfOriginal(id, epoch) }
 	m.confirmers.add(func(ctx context.Context) {
-		stored, err := m.hasSegments(ctx, t.id)
+		stored, err := tiered.HasSegments(ctx, m.o.Store, t.id, foreign)
 		m.warn("could not look for the uploads of an empty log", t.id, err)
 		m.updateComparison(t, h, func(c *comparison) {
 			c.asking = false
@@ -81,15 +82,6 @@ func (m *Manager) compareWithStore(t *task) {
 			}
 		})
 	})
-}
-
-// hasSegments doesn't ask in a cluster that was restored from a backup. That would find the
-// segments of its original.
-func (m *Manager) hasSegments(ctx context.Context, p tiered.Partition) (bool, error) {
-	if pair.Of(m.o.Replicas().Image()).Restore.Finished != 0 {
-		return false, nil
-	}
-	return tiered.HasSegments(ctx, m.o.Store, p)
 }
 
 // updateComparison notes an answer, and then refuses or releases the leader's writes.

@@ -33,6 +33,9 @@ type Options struct {
 	HoldsDeletions func(*metadata.Image) bool
 	// DeletesRepeatedUploads recognizes a broker of release 0.4.0. It may be nil.
 	DeletesRepeatedUploads func(*metadata.Broker) bool
+	// OfOriginal reports whether a segment belongs to the cluster that this one was restored from.
+	// It gets the leader epoch of the partition here, and may be nil.
+	OfOriginal func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
 	// RecoveryEpochStep is by how much a recovery raises the epoch of the quorum.
 	RecoveryEpochStep kafka.LeaderEpoch
 

@@ -31,13 +31,14 @@ func (l *Listing) EndAhead(log History, leader kafka.LeaderEpoch) (end kafka.Off
 // another must pass it on.
 type ListedStore interface {
 	// HasSegments reports whether the store has a complete upload of a partition, under its name.
-	HasSegments(ctx context.Context, p Partition) (bool, error)
+	// It passes over the segments whose IDs are foreign.
+	HasSegments(ctx context.Context, p Partition, foreign func(kafka.UUID) bool) (bool, error)
 }
 
 // HasSegments is ListedStore.HasSegments for any store.
-func HasSegments(ctx context.Context, store Store, p Partition) (bool, error) {
+func HasSegments(ctx context.Context, store Store, p Partition, foreign func(kafka.UUID) bool) (bool, error) {
 	if listed, ok := store.(ListedStore); ok {
-		return listed.HasSegments(ctx, p)
+		return listed.HasSegments(ctx, p, foreign)
 	}
 	return false, nil
 }

@@ -33,6 +33,7 @@ type Options struct {
 	HoldsDeletions         func(*metadata.Image) bool
 	RecoveryEpochStep      kafka.LeaderEpoch
 	DeletesRepeatedUploads func(*metadata.Broker) bool
+	OfOriginal             func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
 	// Send sends a request to a broker, and Ask to the active controller.
 	Send  func(to kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error))
 	Ask   func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error))
@@ -57,8 +58,8 @@ func New(o Options) *Loop {
 	l.Manager = remote.New(remote.Options{
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
-		DeletesRepeatedUploads: o.DeletesRepeatedUploads,
-		Reads:                  readOptions(&l.o), Await: awaitEnd,
+		DeletesRepeatedUploads: o.DeletesRepeatedUploads, OfOriginal: o.OfOriginal,
+		Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})
 	return l

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/timeout"
 )
@@ -60,8 +61,8 @@ func (t timedStore) Verify(ctx context.Context, s *tiered.Segment) error {
 	return t.store.Verify(ctx, s)
 }
 
-func (t timedStore) HasSegments(ctx context.Context, p tiered.Partition) (bool, error) {
+func (t timedStore) HasSegments(ctx context.Context, p tiered.Partition, foreign func(kafka.UUID) bool) (bool, error) {
 	ctx, cancel := within(ctx, 0)
 	defer cancel()
-	return tiered.HasSegments(ctx, t.store, p)
+	return tiered.HasSegments(ctx, t.store, p, foreign)
 }
