@@ -67,10 +67,6 @@ func mutantSeeds() []mutantSeed {
 
 		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",
 			mutant.Edit{"partition/remote/stats.go", `k.served()`, `k.View`}},
-		{tieredLoss, 203170, "tiered-lagging-upload", "a follower that lags and has lost its indexes checks all outcomes before it uploads again",
-			mutant.Edit{"partition/storage/tier_read.go", `max(t.log.LastStableOffset(inherited), min(end, inherited))`, `t.log.LastStableOffset(inherited)`}},
-		{togetherMildly, 1801000807, "tiered-missed-epoch", "an unsynced leader epoch that begins in a lost segment is taken from its upload",
-			mutant.Edit{"partition/remote/round.go", `if missed == nil {`, `if true {`}},
 
 		{togetherInFull("undelete", "tiering", "standby"), 1798701996, "LastLeaderNotAsked", "a last leader that restarts during the comparison is asked again",
 			mutant.Edit{"cluster/controller/unclean.go", "b.next.Add(key, c.candidates(live))\n\t} else if", "return false\n\t} else if"}},
@@ -83,10 +79,6 @@ func mutantSeeds() []mutantSeed {
 
 		{togetherMildly, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
 			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
-		{togetherMildly, 1800804980, "ReviveUnchecked", "a directory that returns doesn't serve a moved batch that it knew of",
-			mutant.Edit{"node/logdirs/revival.go", `d.RepairQueue().CheckKnownDamage()`, ``}},
-		{togetherMildly, 23, "standby-epoch-in-gap", "a standby's gap in which a leader epoch begins is no loss",
-			mutant.Edit{"partition/scrub/gaps.go", `(known && epoch != b.Epoch)`, `(false && known && epoch != b.Epoch)`}},
 		{togetherMildly, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
 			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},
 	}

@@ -128,3 +128,19 @@ func TestUploadedLogIsNotCompacted(t *testing.T) {
 	f(8, false, false)
 	f(8, true, false)
 }
+
+// A follower that lags doesn't know that uploaded records are stable. If it has lost an index, it
+// must still check all outcomes before it uploads them again.
+func TestUploadChecksOutcomesAboveHighWatermark(t *testing.T) {
+	c, disk := DefaultConfig(), vfs.NewMem()
+	c.Tier.Mode = TierOn
+	logWithGaps(t, disk, "dada p")
+	must(t, disk.Remove("d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix)))
+	_, l, _ := reopen(t, disk, c)
+	l.unstable.Store(0) // as after a recovery that has replayed markers above the high watermark
+	closed, err := l.Tier().Check(0, func(int) error { return nil })
+	must(t, err)
+	if len(closed.Aborted) != 2 {
+		t.Errorf("the upload would list the aborts %v, want two", closed.Aborted)
+	}
+}
