@@ -73,7 +73,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f = caughtBy(onPair((*pairing).detach))
 	f("filling", "promote refuses a copy that was never complete", orders, "s.Filling && ", "false && ")
 	f("later-follower", "a follower may have a later epoch than a copying leader", leader, "end != kafka.NoOffset || ro.mode == open", "true")
-	f("slow-copy", "so does a first copy", copier, "case gap && age", "case x.complete > 0 && gap && age")
+	f("slow-copy", "a first copy that has missed tombstones starts again", copier, "case gap && age", "case !k.state.Filling && gap && age")
 	f("consumers", "a standby sends consumers away", "api/standby.go", "q.ReplicaID != -1 || comparesCopies", "true || comparesCopies")
 	f("alive", "promote refuses while the source takes writes", orders, "p.Peer.State.Role != pair.Standby &&", "false &&")
 	f("detach", "a detach doesn't fence the primary", orders, "if !detach {", "if true {")
