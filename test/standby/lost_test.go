@@ -49,3 +49,29 @@ func TestLostLogs(t *testing.T) {
 	b.Await("standby promote --yes", 1, "had copied before: second-0.")
 	b.Await("standby promote --yes --force", 0, "Known loss: 3 records", "any age")
 }
+
+// TestLostEndOfCopy takes the last records from a copy, which still has more than half of them.
+func TestLostEndOfCopy(t *testing.T) {
+	t.Parallel()
+	a, b := newSite(t, 0, 1, peer.Options{}), newSite(t, 1, 1, peer.Options{})
+	start(a, b)
+	a.Create("gone", 1)
+	a.Create("out", 1)
+	a.Produce("out", 0, "<1>", "<2>", "<3>")
+	b.Await("standby follow --yes --source "+a.Servers(), 0)
+	b.catchUp()
+	segment := filepath.Join(b.Nodes[0].Data(), "out-0", "00000000000000000000.log")
+	before, err := os.Stat(segment)
+	must.Succeed(t, err)
+	a.Run("topics --delete --topic gone", 0)
+	b.Await("undelete --list", 0, "gone")
+	a.Produce("out", 0, "<4>")
+	wait.Until(t, "the last record", func() bool { return bytes.Contains(b.files("out-0/*.log"), []byte("<4>")) })
+
+	a.Kill(a.Nodes...)
+	b.Stop(b.Nodes...)
+	must.Succeed(t, os.Truncate(segment, before.Size()))
+	start(b)
+	b.Await("standby promote --yes", 1, "had copied before: out-0.", "may lack their last records: gone.")
+	b.Await("standby promote --yes --force", 0, "The cut is not proven")
+}

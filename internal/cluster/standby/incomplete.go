@@ -5,7 +5,7 @@ package standby
 //
 //  1. The source has a partition that this cluster lacks, and it isn't known to be new.
 //  2. A leader copies into an empty log, which wasn't complete at that offset.
-//  3. A log ends below its entry in Reached.
+//  3. A log ends below its entry in Reached, or below an end that it had synced.
 //
 // The last two vanish as the log grows or its leader stops, and the first with the source. So they
 // are written down, the first before the partition is created.

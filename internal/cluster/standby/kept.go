@@ -41,6 +41,17 @@ func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
 	return names
 }
 
+// keptCopies returns the names of the topics that a cluster has deleted as a standby, and keeps.
+func keptCopies(img *metadata.Image) (names []string) {
+	for t := range kept.All(img) {
+		if t.AtLeast > 0 && !t.Restoring {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // NeedsKept reports whether the next step needs View.Kept.
 func (v *View) NeedsKept() bool {
 	if v.State.Role != pair.Standby {

@@ -156,7 +156,7 @@ type Report struct {
 	Rewound     bool           `json:",omitempty"` // it has nothing beyond its entry in pair.Rewinds
 	Outdated    bool           `json:",omitempty"` // the source may have removed tombstones that it lacks
 	StartsLater bool           `json:",omitempty"` // than the source's log
-	Shrunk      bool           `json:",omitempty"` // it ends below its entry in Reached
+	Shrunk      bool           `json:",omitempty"` // it ends below Had, or its entry in Reached
 	Throttled   bool           `json:",omitempty"` // by a quota of the source, in the last minute
 	Truncated   int64          `json:",omitempty"` // when it last followed a source that had lost records
 	Problem     string         `json:",omitempty"`
@@ -167,6 +167,8 @@ type Report struct {
 	// Unfilled means that the leader hasn't yet caught up with the source, and committed that.
 	// Begun means that it has begun with an empty log too.
 	Unfilled, Begun bool `json:",omitempty"`
+	// Had is an end that the leader's log is known to have lost, or 0.
+	Had kafka.Offset `json:",omitempty"`
 	// Deletions has those that the log holds back.
 	Deletions []pair.Deletion `json:",omitempty"`
 	// Forked is the fork of the last promotion, while the primary's log still shows it.

@@ -253,6 +253,9 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 		c.Lacking = p.lacking()
 	}
 	p.checkLeaveOut()
+	if names := keptCopies(p.Image); names != nil {
+		add(&p.Notes, "The loss and the cut's time don't cover these deleted topics, whose kept copies may lack their last records: %s.", few(names))
+	}
 	oldController := !s.Through.Tracked && p.State.Role == pair.Standby
 	if oldController || p.OldBrokers {
 		add(&c.Doubts, "This cluster has nodes of Highwater 0.4.0, which make no cut. The last transactions may be torn, and groups may be ahead of their output.")

@@ -57,7 +57,7 @@ func markShrunk(img *metadata.Image, reports []Report) {
 	had := pair.Index(Reached.Read(img))
 	for i := range reports {
 		r := &reports[i]
-		end := had[r.TopicIDPartition].End
+		end := max(had[r.TopicIDPartition].End, r.Had)
 		sourceShrank := 0 <= r.SourceEnd && r.SourceEnd < end
 		if r.End < end && r.Truncated == 0 && !sourceShrank {
 			r.Shrunk, r.SourceEnd = true, max(r.SourceEnd, end)

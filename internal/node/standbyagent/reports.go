@@ -167,15 +167,15 @@ func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	if k.last != nil {
 		sources = k.last.ByID()
 	}
-	holdsDeletions := k.state.Role == pair.Standby || k.state.Cutting()
+	isCopy := k.state.Role == pair.Standby || k.state.Cutting()
 	var stored map[kafka.TopicIDPartition][]pair.Deletion
-	if holdsDeletions {
+	if isCopy {
 		stored = pair.HeldDeletions(k.image)
 	}
 	for _, s := range all {
 		r := a.reportOf(k, s.Replica, s.Offset)
-		if holdsDeletions {
-			r.Deletions = a.deletionsOf(s.Replica, stored[r.TopicIDPartition])
+		if isCopy {
+			r.Deletions, r.Had = a.deletionsOf(s.Replica, stored[r.TopicIDPartition]), s.LostCopyEnd()
 		}
 		r.Start, r.Level, r.BelowMinISR = s.LogStart, s.Level, s.BelowMinISR
 		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned

@@ -26,6 +26,9 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	if !log.Incomplete() {
 		return
 	}
+	if s.pairing.Load().Role == pair.Standby && log.Health().LacksSyncedEnd() {
+		r.lostCopyEnd.Store(log.Health().MissingEnd())
+	}
 	if len(p.Replicas) > 1 {
 		s.ledger.BeginLack(r.key(), log.Health().MissingEnd())
 		s.incomplete.found = append(s.incomplete.found, r.partition)
@@ -47,6 +50,15 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 			_ = log.Health().Accept(d, now)
 		}
 	}
+}
+
+// LostCopyEnd returns the end that a standby's log had synced before it was opened, or 0 if it has
+// reached that again. The log itself forgets it once the partition goes on without those records.
+func (r *Replica) LostCopyEnd() kafka.Offset {
+	if r.Log().EndOffset() >= r.lostCopyEnd.Load() {
+		r.lostCopyEnd.Store(0)
+	}
+	return r.lostCopyEnd.Load()
 }
 
 // stepIncomplete advances the wait of a replica, if it lacks records. It must be called for each

@@ -30,6 +30,7 @@ type Replica struct {
 	damage        damage
 	pause         pause
 	holding       holding
+	lostCopyEnd   atomic.Int64
 	syncState     SyncState
 	stall         *stall
 	deposed       atomic.Pointer[role] // the next role of a stalled leader; usually nil
