@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -61,7 +62,7 @@ The user needs what rebuild and resume need.
 
   highwater tiered diverged --bootstrap-server HOST:PORT --config server.properties --save DIRECTORY
 
-The user needs Describe and DescribeConfigs on the topics, and Read on __remote_log_metadata. --release also needs Write on it.
+The user needs Describe and DescribeConfigs on the topics, and Read on __remote_log_metadata. --release also needs Write on it, and for a leader that takes no writes what resume needs.
 `,
 }
 
@@ -91,6 +92,8 @@ type tieredTool struct {
 	catalog      tiered.Catalog
 	catalogParts int32
 	deleted      map[kafka.UUID]bool // also the segments whose first record is lost
+
+	groupSearch
 }
 
 func tieredCommand(m *maintenance) error {
@@ -103,7 +106,7 @@ func tieredCommand(m *maintenance) error {
 	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
 	release := m.Flag("release", "For diverged: stop keeping the records, so that retention deletes them.")
 	ownPrefix := m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix. For adopt: no other cluster uses the topic's objects.")
-	leaveGroups := m.Flag("leave-groups", "For resume: go on although groups with members may skip new records.")
+	leaveGroups := m.Flag("leave-groups", "For resume and --release: go on although groups with members may skip new records.")
 	topicID := m.Value("topic-id", "id", "For adopt: of several topics with this name, the one with this id.")
 	partitions := m.Value("partitions", "number", "For adopt: the number of partitions, if the last ones have no uploads.")
 	factor := m.Value("replication-factor", "number", "For adopt: the number of replicas. The default is the cluster's.")
@@ -112,6 +115,8 @@ func tieredCommand(m *maintenance) error {
 	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
 		offsets.Hide()
 		epoch.Hide()
+	}
+	if m.Command() == "rebuild" || m.Command() == "adopt" {
 		leaveGroups.Hide()
 	}
 	if tieredHelps[m.Command()] != "" && m.Command() != "adopt" {
@@ -132,13 +137,14 @@ func tieredCommand(m *maintenance) error {
 	}
 	run := t.rebuild
 	t.readOnly, t.ownPrefix = m.Has(m.dryRun), m.Has(ownPrefix)
+	t.leaveGroups, t.groups = m.Has(leaveGroups), sync.OnceValue(t.readGroups)
 	switch verb := strings.Join(m.Rest, " "); {
 	case verb != "diverged" && (m.Has(save) || m.Has(release)):
 		return errors.New("--save and --release are only for diverged")
 	case verb != "resume" && (m.Has(offsets) || m.Has(epoch)):
 		return errors.New("--offsets and --leader-epoch are only for resume")
-	case verb != "resume" && m.Has(leaveGroups):
-		return errors.New("--leave-groups is only for resume")
+	case verb != "resume" && !m.Has(release) && m.Has(leaveGroups):
+		return errors.New("--leave-groups is only for resume and --release")
 	case verb != "adopt" && (m.Has(topicID) || m.Has(partitions) || m.Has(factor)):
 		return errors.New("--topic-id, --partitions and --replication-factor are only for adopt")
 	case verb == "adopt":
@@ -159,7 +165,7 @@ func tieredCommand(m *maintenance) error {
 		if err != nil {
 			return err
 		}
-		r.leaveGroups, run = m.Has(leaveGroups), r.run
+		run = r.run
 	case verb != "rebuild":
 		return errors.New("name one of the commands rebuild, resume, diverged and adopt; --help explains them")
 	}

@@ -47,6 +47,13 @@ type forkSearch struct {
 	withoutEntry map[kafka.UUID]bool
 	unlisted     []string // describes those
 	unknown      []string
+	leaders      map[kafka.TopicIDPartition]leaderEnd
+}
+
+// leaderEnd is where the log of a partition's leader ends.
+type leaderEnd struct {
+	*tieredPartition
+	end kafka.Offset
 }
 
 func (t *tieredTool) handleDiverged(partitions []divergedPartition, forks *forkSearch, dir string, release bool) error {
@@ -78,7 +85,7 @@ func (t *tieredTool) handleDiverged(partitions []divergedPartition, forks *forkS
 // findForks completes the tool's copy of the catalogue. A leader may have yet to write its marks,
 // Kafka writes none, and they can be lost together with the entries.
 func (t *tieredTool) findForks() (*forkSearch, error) {
-	forks := &forkSearch{withoutEntry: map[kafka.UUID]bool{}}
+	forks := &forkSearch{withoutEntry: map[kafka.UUID]bool{}, leaders: map[kafka.TopicIDPartition]leaderEnd{}}
 	partitions, _, err := t.partitions()
 	for _, p := range partitions {
 		if err := t.findForksOf(p, forks); err != nil {
@@ -93,6 +100,7 @@ func (t *tieredTool) findForksOf(p *tieredPartition, forks *forkSearch) error {
 	if log == nil {
 		return err
 	}
+	forks.leaders[p.Key()] = leaderEnd{p, log.History.End}
 	var manifests rebuildPlan
 	found, err := t.readManifests(&manifests, p)
 	if err != nil {
@@ -215,11 +223,24 @@ func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) 
 			}
 		}
 	}
+	plans, err := t.planGroupsOfHeld(partitions, forks)
+	if err != nil {
+		return err
+	}
 	t.Env.Println("Plan: release them. You can't save them afterwards. The leaders delete each segment when the log start has passed it.")
+	for _, p := range plans {
+		t.section(fmt.Sprintf("%v then takes writes again, and reuses these offsets. Before that:", p.partition), p.notes)
+	}
+	t.section(uncheckedGroups, t.unchecked)
 	if err := t.confirm(); err != nil {
 		return err
 	}
-	err := t.writeCatalog(segments, func(s *tiered.Segment) ([][]byte, error) {
+	for _, p := range plans {
+		if err := t.moveGroups(p); err != nil {
+			return err
+		}
+	}
+	err = t.writeCatalog(segments, func(s *tiered.Segment) ([][]byte, error) {
 		value, err := tiered.Encode(new(tiered.ReleaseRecord(s)))
 		return [][]byte{value}, err
 	})
@@ -227,5 +248,25 @@ func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) 
 		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
 	}
 	t.Env.Printf("Released %s.\n", tool.Many(len(segments), "segment"))
+	if t.unchecked != nil {
+		return tool.Exit(1)
+	}
 	return nil
+}
+
+// planGroupsOfHeld covers the leaders that take no writes until the release. After an unclean
+// election, the others have already reused the offsets.
+func (t *tieredTool) planGroupsOfHeld(partitions []divergedPartition, forks *forkSearch) (plans []groupPlan, _ error) {
+	for _, p := range partitions {
+		leader, found := forks.leaders[p.Key()]
+		if !found || !t.isHeld(leader.tieredPartition, leader.end) {
+			continue
+		}
+		plan, err := t.planGroups(leader.name(), leader.end)
+		if err != nil {
+			return nil, fmt.Errorf("%v: %w", p.Partition, err)
+		}
+		plans = append(plans, plan)
+	}
+	return plans, nil
 }

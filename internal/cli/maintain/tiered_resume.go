@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,12 +26,9 @@ type resumer struct {
 	first, last kafka.Offset
 	epoch       kafka.LeaderEpoch // or -1
 	newest      bool              // of several histories, take the one with the highest epoch
-	leaveGroups bool
 
-	groups    func() []*reader
 	steps     []resumeStep
 	obstacles []string
-	unchecked []string // groups
 }
 
 // resumeStep is the plan for one partition.
@@ -40,7 +36,7 @@ type resumeStep struct {
 	*tieredPartition
 	broker int32
 	at     tiered.ResumePoint
-	moves  []groupMove
+	groups groupPlan
 	notes  []string
 }
 
@@ -71,7 +67,6 @@ func (r *resumer) run() error {
 	if err != nil {
 		return err
 	}
-	r.groups = sync.OnceValue(r.readGroups)
 	for _, p := range partitions {
 		if err := r.plan(p); err != nil {
 			r.obstacles = append(r.obstacles, fmt.Sprintf("%v: %v", p.Partition, err))
@@ -86,7 +81,7 @@ func (r *resumer) run() error {
 		if err := r.carryOut(s); err != nil {
 			failures = append(failures, fmt.Errorf("%v: %w", s.Partition, err))
 		} else {
-			r.moveLaterGroups(s)
+			r.moveLaterGroups(s.groups)
 		}
 	}
 	if failures != nil {
@@ -102,10 +97,10 @@ func (r *resumer) run() error {
 func (r *resumer) showPlan() error {
 	for _, s := range r.steps {
 		r.Env.Printf("Plan for %v:\n", s.Partition)
-		r.printList(s.notes)
+		r.printList(slices.Concat(s.notes, s.groups.notes))
 	}
 	r.section("These partitions can't go on yet:", r.obstacles)
-	r.section("These groups can't be checked. Move them back yourself, if they have passed the first lost offset:", r.unchecked)
+	r.section(uncheckedGroups, r.unchecked)
 	switch {
 	case r.steps == nil && r.obstacles == nil:
 		r.Env.Println("No tiered partition is left to resume. If one has gone on without its uploads, highwater tiered diverged saves them.")
@@ -140,7 +135,7 @@ func (r *resumer) plan(p *tieredPartition) error {
 		return fmt.Errorf("%w; if a segment is damaged, %s", err, unreadableAdvice)
 	}
 	s.notes = append(notes, s.notes...)
-	if err := r.planGroups(&s); err != nil {
+	if s.groups, err = r.planGroups(p.name(), s.at.Last+1); err != nil {
 		return err
 	}
 	r.steps = append(r.steps, s)
@@ -187,11 +182,11 @@ func likelyLast(start kafka.Offset, starts []kafka.Offset) kafka.Offset {
 }
 
 // isHeld reports whether the leader takes no writes, because uploads go on after its end.
-func (r *resumer) isHeld(s *resumeStep, end kafka.Offset) bool {
-	if !slices.ContainsFunc(r.catalog.List(s.Partition).Segments, func(u *tiered.Segment) bool { return u.Last >= end }) {
+func (t *tieredTool) isHeld(p *tieredPartition, end kafka.Offset) bool {
+	if !slices.ContainsFunc(t.catalog.List(p.Partition).Segments, func(u *tiered.Segment) bool { return u.Last >= end }) {
 		return false
 	}
-	a, err := r.ask(s.broker, s.tieredPartition, nil)
+	a, err := t.ask(p.state.Leader, p, nil)
 	return err == nil && a.Held
 }
 
@@ -204,7 +199,7 @@ func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost boo
 			return 0, false, err
 		}
 		log := logs[s.name()]
-		if log.Start < log.End && r.isHeld(s, log.End) {
+		if log.Start < log.End && r.isHeld(s.tieredPartition, log.End) {
 			s.notes = append(s.notes, fmt.Sprintf("Broker %d has only the offsets %d-%d. It drops them once it has found them in the bucket.", s.broker, log.Start, log.End-1))
 			return log.Start, true, nil
 		}
@@ -304,7 +299,7 @@ func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (line
 // carryOut returns when the partition's leader has the uploaded records. If an empty replica wins
 // the election, that one gets the order next.
 func (r *resumer) carryOut(s resumeStep) error {
-	if err := r.moveGroups(s); err != nil {
+	if err := r.moveGroups(s.groups); err != nil {
 		return err
 	}
 	var election error
