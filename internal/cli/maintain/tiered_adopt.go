@@ -128,7 +128,7 @@ func (a *adopter) run() error {
 
 func (a *adopter) chooseTopic() error {
 	if a.named(a.Name).Topic != nil {
-		return fmt.Errorf("the topic %s exists; if it has the id in the bucket, use highwater tiered rebuild and resume, and otherwise delete it first", a.Name)
+		return fmt.Errorf("the topic %s exists; if it has the id in the bucket, use highwater tiered rebuild and resume; otherwise copy its records to another topic, and then delete it", a.Name)
 	}
 	found := slices.DeleteFunc(a.orphans(), func(o *orphan) bool { return !a.ID.IsZero() && o.id != a.ID })
 	switch len(found) {

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // rebuildPlan has the entries to write, and the lines that explain them.
@@ -187,9 +188,23 @@ func (t *tieredTool) conflicts(p *tieredPartition, overlaps []tiered.Overlap) (l
 			return nil, fmt.Errorf("compare two segments: %w; %s", err, unreadableAdvice)
 		case a != nil && b != nil && a.CRC() != b.CRC():
 			lines = append(lines, fmt.Sprintf("%v: offset %d differs between %s and %s", p.Partition, o.Offset, segmentName(o.A.Start, o.A.ID), segmentName(o.B.Start, o.B.ID)))
+			if empty := emptyOf(o, a, b); empty != nil {
+				lines = append(lines, fmt.Sprintf("  %s has no record there, as after skip-lost. To get the records back, name only that one with --leave-out.", segmentName(empty.Start, empty.ID)))
+			}
 		}
 	}
 	return lines, nil
+}
+
+// emptyOf returns the segment whose batch has no records, if the other's has some.
+func emptyOf(o tiered.Overlap, a, b record.Batch) *tiered.Segment {
+	switch {
+	case a.Count() == 0 && b.Count() > 0:
+		return o.A
+	case b.Count() == 0 && a.Count() > 0:
+		return o.B
+	}
+	return nil
 }
 
 // leaderLog returns nil if the partition has no leader.

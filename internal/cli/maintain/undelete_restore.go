@@ -54,6 +54,9 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 	if mayLackUploads {
 		u.Env.Println("A partition that lacks uploaded records takes no writes, until highwater tiered resume has brought them back from remote storage.")
 	}
+	if !verdict.Safe && !f.Tiered() {
+		u.Env.Println("A group whose commit is beyond such an end offset would skip new records. Reset it before the producers start.")
+	}
 	u.printReaders(name)
 	u.printSilent()
 	if err := u.permit("restore "+f.Name, verdict); err != nil {
