@@ -102,6 +102,56 @@ func TestSkippedObject(t *testing.T) {
 	})
 }
 
+// TestSkippedDamage gives up objects that still have some readable records, but only with --force.
+// The follower has never read the damaged one.
+func TestSkippedDamage(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	c := newCluster(t, 2, peer.Options{Properties: peer.TieredInDir(bucket, 2)})
+	c.Start()
+	c.create("a", 1<<20, 1, 2)
+	c.write("a", 4*perSegment+6)
+	for _, n := range c.Nodes {
+		c.awaitRemote(n, "a", 3*perSegment)
+	}
+	log := objectOf(t, bucket, perSegment, ".log")
+	content, err := os.ReadFile(log)
+	must.Succeed(t, err)
+	content[len(content)/2] ^= 1
+	must.Succeed(t, errors.Join(os.WriteFile(log, content, 0o666), os.Remove(objectOf(t, bucket, 3*perSegment, ".indexes"))))
+	wait.Until(t, "a failed read", func() bool {
+		for offset := range int64(perSegment) {
+			if _, err := fetch(c.Nodes[0], "a", perSegment+offset); errors.Is(err, kerr.UnknownServerError) {
+				return true
+			}
+		}
+		return false
+	})
+	c.awaitOutput("--offsets 10-19", "doctor", "--bootstrap-server", c.Servers())
+	for _, offsets := range []string{"10-19", "30-39"} {
+		c.run(1, "consumers may still get some of their records", "skip-lost", append(skipArgs, offsets)...)
+		c.run(0, "Done.", "skip-lost", append(skipArgs, offsets, "--force")...)
+	}
+	var left []int64
+	for offset := range c.ends["a"] {
+		if segment := offset / perSegment; segment != 1 && segment != 3 {
+			left = append(left, offset)
+		}
+	}
+	c.consume("a", kgo.ReadCommitted(), left)
+}
+
+// objectOf returns the file of topic a's segment with a base offset.
+func objectOf(t *testing.T, bucket string, base int64, suffix string) (found string) {
+	must.Succeed(t, filepath.WalkDir(bucket, func(name string, _ fs.DirEntry, err error) error {
+		if strings.HasPrefix(filepath.Base(name), fmt.Sprintf("%020d-", base)) && strings.HasSuffix(name, suffix) {
+			found = name
+		}
+		return err
+	}))
+	return found
+}
+
 // TestSkippedObjectAndNewReplica loses the newest upload, which a new replica needs.
 func TestSkippedObjectAndNewReplica(t *testing.T) {
 	t.Parallel()
@@ -200,6 +250,31 @@ func TestUndeleteWithoutLog(t *testing.T) {
 	c.ends["a"] = 20
 	c.write("a", 1)
 	c.read(c.Nodes[0], "a", 0)
+}
+
+// TestReleaseMovesGroupsBack ends a leader's hold by giving its uploads up.
+func TestReleaseMovesGroupsBack(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, peer.Options{Properties: peer.TieredInDir(t.TempDir(), 1)})
+	c.Start()
+	c.run(0, "", "configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "highwater.deleted.topics.retention.ms=600000")
+	c.create("a", 1<<20, 1)
+	c.write("a", 2*perSegment+6)
+	c.awaitRemote(c.Nodes[0], "a", perSegment)
+	c.run(0, "", "consumer-groups", "--reset-offsets", "--group", "g", "--topic", "a", "--to-offset", "25", "--execute")
+	c.run(0, "", "topics", "--delete", "--topic", "a")
+	c.awaitOutput("a ", "undelete", "--list", "--bootstrap-server", c.Servers())
+	c.Stop()
+	c.remove("a-0*")
+	c.Start()
+	c.awaitOutput("Restored a", "undelete", "--topic", "a", "--yes", "--force", "--bootstrap-server", c.Servers())
+	c.awaitOutput("take no writes", "doctor", "--bootstrap-server", c.Servers())
+	c.awaitTiered("Move group g back from offset 25 to 0.", "diverged", "--release", "--dry-run")
+	c.run(0, "Released 2 segments.", "tiered", "diverged", "--release", "--yes")
+	out, err := peer.Tool(peer.Highwater, "consumer-groups", "--describe", "--group", "g", "--bootstrap-server", c.Servers()).CombinedOutput()
+	if !regexp.MustCompile(` a +0 +0 `).Match(out) {
+		t.Errorf("the group isn't at offset 0: %v\n%s", err, out)
+	}
 }
 
 // TestResumeMovesGroupsBack has groups that have passed the last upload.

@@ -39,6 +39,7 @@ func skipLostCommand(m *maintenance) error {
 	topic := m.Value("topic", "name", "REQUIRED: The topic.")
 	partition := m.Value("partition", "number", "REQUIRED: The partition.")
 	offsets := m.Value("offsets", "first-last", "REQUIRED: The offsets that may be dropped.")
+	force := m.Flag("force", "In a tiered topic, also give up the readable records of an object that is damaged or incomplete.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show what would be dropped, and change nothing.")
 	if err := m.parseArgs(aboutSkipLost); err != nil {
@@ -58,7 +59,7 @@ func skipLostCommand(m *maintenance) error {
 	lost := damageAt(view, skip, lostWithin)
 	tp := kafka.TopicPartition{Topic: skip.Topic, Partition: skip.Partition}
 	if len(lost) == 0 {
-		if found, err := m.skipRemote(view, skip); found {
+		if found, err := m.skipRemote(view, skip, m.Has(force)); found {
 			return err
 		}
 		m.Env.Printf("No broker reports a lost range of %v within the offsets %d-%d. Nothing was changed; highwater doctor lists what is lost.\n", tp, skip.First, skip.Last)

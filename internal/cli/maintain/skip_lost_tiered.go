@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -19,7 +20,7 @@ import (
 const guessedOutcome = "Warning: the transaction of producer %d from offset %d on counts as committed. The lost records may have had its abort marker.\n"
 
 // skipRemote reports whether it has found lost remote records.
-func (m *maintenance) skipRemote(view *clusterView, s repair.Skip) (found bool, _ error) {
+func (m *maintenance) skipRemote(view *clusterView, s repair.Skip, force bool) (found bool, _ error) {
 	tp := kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}
 	if p, ok := view.Partition(tp); !ok || p.Leader == kafka.NoBroker || !view.Tiered(s.Topic) {
 		return false, nil
@@ -28,6 +29,11 @@ func (m *maintenance) skipRemote(view *clusterView, s repair.Skip) (found bool, 
 	loss, err := m.surveyRemote(view, q)
 	if err != nil || loss.Lost == nil {
 		return err != nil, err
+	}
+	if loss.Remains != nil && !force {
+		m.Env.Printf("The objects with the offsets %v of %v are damaged or incomplete, and consumers may still get some of their records.\n", tiered.Ranges(loss.Remains), tp)
+		m.Env.Println("Nothing was changed. Restore the objects, or copy the records that you need. Then add --force to give up all of these offsets.")
+		return true, tool.Exit(1)
 	}
 	m.Env.Printf("These offsets of %v will be dropped for good:\n  in remote storage: %v\n", tp, tiered.Ranges(loss.Lost))
 	m.Env.Println("No replica has them, or can use their objects. A wrong bucket, prefix or key pair on all brokers looks the same.")
@@ -82,6 +88,7 @@ func (m *maintenance) surveyRemote(view *clusterView, q tiered.Skip) (tiered.Los
 	if all := (repair.Finding{First: loss.Lost[0].First, Last: loss.Lost[len(loss.Lost)-1].Last}); all.First < q.First || all.Last > q.Last {
 		return loss, fmt.Errorf("more offsets are lost next to these, and can only be dropped together; run %s", all.SkipCommand(tp))
 	}
+	q.Doubted = loss.Doubted
 	for _, id := range p.Replicas {
 		if id == p.Leader {
 			continue

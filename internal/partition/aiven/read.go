@@ -94,7 +94,7 @@ func (s *Store) readInPlace(ctx context.Context, l *layout, i int64, into []byte
 		stored = moved.b
 	}
 	if err := l.decode(into, stored); err != nil {
-		return fmt.Errorf("chunk %d: %w", i, err)
+		return damagedChunk(i, err)
 	}
 	return nil
 }
@@ -115,12 +115,16 @@ func (s *Store) readChunks(ctx context.Context, l *layout, position int64, into 
 	for i := first; i < end; i, skip = i+1, 0 {
 		chunk := newBuffer(l.length(i))
 		if err := l.decode(chunk.b, stored.b[l.start(i)-from:l.start(i+1)-from]); err != nil {
-			return 0, fmt.Errorf("chunk %d: %w", i, err)
+			return 0, damagedChunk(i, err)
 		}
 		n += copy(into[n:], chunk.b[skip:])
 		chunk.release()
 	}
 	return n, nil
+}
+
+func damagedChunk(i int64, err error) error {
+	return fmt.Errorf("chunk %d is %w: %w", i, tiered.ErrDamaged, err)
 }
 
 // decode fills chunk from its stored form, which it overwrites.

@@ -40,11 +40,41 @@ func isAnswer(err error) bool {
 // verify asks the store about a segment, and lets later views know the answer.
 func (m *Manager) verify(ctx context.Context, seg *tiered.Segment) error {
 	err := m.o.Store.Verify(ctx, seg)
+	if err == nil {
+		err = m.rereadDoubted(ctx, seg)
+	}
 	if isAnswer(err) {
 		m.setMissing(seg, err != nil)
 		m.locked(func() { m.answered = m.o.Now() })
 	}
 	return failed(seg, err)
+}
+
+// doubt lets the next verifications of a segment read an offset.
+func (m *Manager) doubt(seg *tiered.Segment, offset kafka.Offset) {
+	s := m.shardOf(seg.Partition)
+	s.locked(func() {
+		if now := s.catalog.Segment(seg.Partition, seg.ID); now != nil && now.Doubted == nil {
+			s.catalog.SetDoubted(seg.Partition, seg.ID, &offset)
+		}
+	})
+}
+
+// rereadDoubted returns ErrUnreadable if the store still has damaged bytes at the doubted offset.
+// Otherwise the doubt ends, because the download was wrong or the object has been restored.
+func (m *Manager) rereadDoubted(ctx context.Context, seg *tiered.Segment) error {
+	s := m.shardOf(seg.Partition)
+	s.locked(func() { seg = s.catalog.Segment(seg.Partition, seg.ID) })
+	if seg == nil || seg.Doubted == nil {
+		return nil
+	}
+	err := m.source.readsAt(ctx, seg, *seg.Doubted)
+	if errors.Is(err, tiered.ErrDamaged) {
+		return fmt.Errorf("%w: %w", tiered.ErrUnreadable, err)
+	} else if err == nil {
+		s.locked(func() { s.catalog.SetDoubted(seg.Partition, seg.ID, nil) })
+	}
+	return err
 }
 
 // verifyRange verifies the segments with offsets in [from, end), before another copy is given up.

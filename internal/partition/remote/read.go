@@ -194,6 +194,10 @@ func (m *Manager) read(ctx context.Context, r *cachedReader, k *outlook, q readQ
 	if err != nil && r.forgetDamage() {
 		b, err = m.source.read(ctx, r, p, q.offset, min(end, p.End), size)
 	}
+	if errors.Is(err, tiered.ErrDamaged) {
+		m.doubt(p.Segment, q.offset)
+		m.downloadFailed(p.Segment, err)
+	}
 	if err != nil || b.size == 0 {
 		return b, err
 	}

@@ -18,9 +18,12 @@ import (
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
+// skipQuestion is a tiered.Skip in a form that can be compared.
+type skipQuestion string
+
 // SkipLost implements replica.Remote.
 func (m *Manager) SkipLost(r *replica.Replica, q tiered.Skip) tiered.Loss {
-	answer, err := m.searches.ask(q, func(ctx context.Context) (any, error) {
+	answer, err := m.searches.ask(skipQuestion(fmt.Sprint(q)), func(ctx context.Context) (any, error) {
 		loss, err := m.skipLost(ctx, r, q)
 		if err != nil {
 			loss = tiered.Loss{Error: err.Error()}
@@ -34,7 +37,7 @@ func (m *Manager) SkipLost(r *replica.Replica, q tiered.Skip) tiered.Loss {
 
 func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Skip) (loss tiered.Loss, _ error) {
 	asked := tiered.Range{First: q.First, Last: q.Last}
-	k, err := m.lookAtLosses(ctx, r.Log(), asked)
+	k, err := m.lookAtLosses(ctx, r.Log(), asked, q.Doubted)
 	if err != nil {
 		return loss, err
 	}
@@ -50,6 +53,9 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 		return loss, errors.New("other offsets are lost now; repeat the command")
 	}
 	for _, lost := range loss.Lost {
+		if err := m.describeRemains(ctx, k, lost, &loss); err != nil {
+			return loss, err
+		}
 		s, guessed, err := m.standInFor(ctx, k, lost)
 		if err == nil && q.Drop {
 			err = m.uploadStandIn(ctx, k, s)
@@ -62,8 +68,26 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 	return loss, nil
 }
 
-// lookAtLosses asks the store about the segments in a range, and about its lost neighbors.
-func (m *Manager) lookAtLosses(ctx context.Context, log *storage.Log, r tiered.Range) (*outlook, error) {
+// describeRemains finds the segments of a lost range whose objects are only damaged or incomplete.
+func (m *Manager) describeRemains(ctx context.Context, k *outlook, lost tiered.Range, loss *tiered.Loss) error {
+	for _, p := range k.served().Unreadable(lost.First, lost.Last+1) {
+		if p.Doubted != nil {
+			loss.Doubted = append(loss.Doubted, *p.Doubted)
+		}
+		err := m.source.readsAt(ctx, p.Segment, p.Start)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err == nil || errors.Is(err, tiered.ErrDamaged) {
+			loss.Remains = append(loss.Remains, tiered.Range{First: p.From, Last: p.End - 1})
+		}
+	}
+	return nil
+}
+
+// lookAtLosses asks the store about the segments in a range, and about its lost neighbors. It also
+// reads the offsets that another broker doubts.
+func (m *Manager) lookAtLosses(ctx context.Context, log *storage.Log, r tiered.Range, doubted []kafka.Offset) (*outlook, error) {
 	id := partitionOf(log.Partition(), log.TopicID())
 	if err := m.shardOf(id).sync(ctx, 0); err != nil {
 		return nil, err
@@ -75,6 +99,9 @@ func (m *Manager) lookAtLosses(ctx context.Context, log *storage.Log, r tiered.R
 	for _, s := range k.Segments {
 		if s.State != tiered.CopyFinished || s.Last < r.First-1 || s.Start-1 > r.Last {
 			continue
+		}
+		if i := slices.IndexFunc(doubted, func(o kafka.Offset) bool { return s.Start <= o && o <= s.Last }); i >= 0 {
+			m.doubt(s, doubted[i])
 		}
 		if err := m.verify(ctx, s); !isAnswer(err) {
 			return nil, err

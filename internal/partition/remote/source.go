@@ -140,7 +140,7 @@ func (c *cursor) next() (record.Batch, error) {
 			return b, nil
 		}
 	}
-	return nil, failed(c.segment, fmt.Errorf("the batch at position %d is damaged: %v", at, err))
+	return nil, failed(c.segment, fmt.Errorf("the batch at position %d is %w: %v", at, tiered.ErrDamaged, err))
 }
 
 // check also compares the fields that no checksum covers with the neighbors and the catalogue.
@@ -173,6 +173,11 @@ func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Off
 	r := &directReader{store: s.store}
 	defer r.close()
 	return s.scanWith(ctx, r, seg, offset, f)
+}
+
+// readsAt returns nil if a reader can get the batch with an offset, or a later one after a gap.
+func (s *source) readsAt(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) error {
+	return s.scan(ctx, seg, offset, func(record.Batch, int64) bool { return false })
 }
 
 func (s *source) scanWith(ctx context.Context, r segmentReader, seg *tiered.Segment, offset kafka.Offset, f func(b record.Batch, position int64) bool) error {

@@ -22,6 +22,15 @@ func (c *Catalog) SetMissing(p Partition, id kafka.UUID, missing bool) {
 	}
 }
 
+// SetDoubted changes Segment.Doubted.
+func (c *Catalog) SetDoubted(p Partition, id kafka.UUID, offset *kafka.Offset) {
+	if s := c.Segment(p, id); s != nil && s.State == CopyFinished {
+		changed := *s
+		changed.Doubted = offset
+		c.replace(&changed)
+	}
+}
+
 func (c *Catalog) replace(s *Segment) {
 	e := c.partitions[s.Partition.Key()]
 	e.segments[s.ID], e.listing = s, nil

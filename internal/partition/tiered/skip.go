@@ -11,6 +11,8 @@ type Skip struct {
 	Last      kafka.Offset `json:"last"`
 	// Drop makes the leader give up the range, if exactly that is lost.
 	Drop bool `json:"drop,omitempty"`
+	// Doubted is from the leader's Loss. Other brokers may never have read those offsets.
+	Doubted []kafka.Offset `json:"doubted,omitempty"`
 }
 
 // Loss answers a Skip. While it is Pending, the request must be repeated.
@@ -26,6 +28,10 @@ type Loss struct {
 	// Guessed has the transactions that count as committed, although the range may have had their
 	// abort marker. Only the leader reports them.
 	Guessed []Transaction `json:"guessed,omitempty"`
+	// Remains is the part of Lost whose objects are only damaged or incomplete, so that consumers may
+	// get some of its records. Doubted has the offsets of that damage. Only the leader reports both.
+	Remains []Range        `json:"remains,omitempty"`
+	Doubted []kafka.Offset `json:"doubted,omitempty"`
 }
 
 // Transaction names a transaction in a partition.

@@ -30,6 +30,9 @@ var ErrMissing = errors.New("the object does not exist")
 // ErrUnreadable means that the store has answered, and this broker can't use a segment's objects.
 var ErrUnreadable = errors.New("the object can't be used")
 
+// ErrDamaged means that the store has returned bytes of a segment that fail their check.
+var ErrDamaged = errors.New("damaged")
+
 // ErrRefused means that the store works, but doesn't say whether it has a segment.
 var ErrRefused = errors.New("refused")
 
