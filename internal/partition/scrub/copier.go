@@ -140,6 +140,11 @@ func (c *copier) begin(j *job) error {
 	return nil
 }
 
+// errLeads holds a swap up. The donor may lack the tombstones of records that a standby has just
+// read here, and the standby allows for that only at a change of leader. Meanwhile, attempts hand
+// the leadership over.
+var errLeads = errors.New("this replica could not hand its leadership over")
+
 // advance does the work that is due, and reports whether the log is repaired.
 func (c *copier) advance(k *copying) (done bool, _ error) {
 	j := k.job
@@ -156,16 +161,18 @@ func (c *copier) advance(k *copying) (done bool, _ error) {
 		}
 		k.again = new(k.cursor.Again())
 	}
-	// The donor may lack the tombstones of records that a standby has just read here. The standby
-	// allows for that only at a change of leader. While the copy is held up, attempts hand over.
 	if others.Leads {
-		return false, c.holdUp(k, errors.New("this replica could not hand its leadership over"))
+		return false, c.holdUp(k, errLeads)
 	}
 	if same, err := c.readAgain(k, others); !same {
 		return false, err
 	}
-	if err := c.checkDonor(k); err != nil { // all that takes time
+	// All that takes time.
+	if err := c.checkDonor(k); err != nil {
 		return false, err
+	}
+	if leads, _ := j.replica.Leads(); leads {
+		return false, c.holdUp(k, errLeads)
 	}
 	kept, err := k.Swap(c.o.Now())
 	if err == nil {
