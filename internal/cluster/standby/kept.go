@@ -31,13 +31,16 @@ func Revives(img *metadata.Image, t describe.Topic) bool {
 	return !t.Tiered && img.TopicByID(t.ID) == nil && kept.Has(img, t.ID)
 }
 
-// keptOf returns the names under which a cluster keeps topics of a catalog.
+// keptOf returns the names under which a cluster keeps topics that a source may have. A catalog
+// doesn't list the source's kept topics, so all count in a cluster that has been in a pair.
 func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
-	for _, t := range c.Topics {
-		if entry, isKept := kept.Get(img, t.ID); isKept && !entry.Restoring {
-			names = append(names, entry.Name)
+	live, wasInPair := c.ByID(), pair.Of(img).Epoch > 0
+	for t := range kept.All(img) {
+		if !t.Restoring && (wasInPair || live[t.ID] != nil) {
+			names = append(names, t.Name)
 		}
 	}
+	slices.Sort(names)
 	return names
 }
 

@@ -193,7 +193,7 @@ func (p *planner) checkFollow(s pair.State) {
 	}
 	// They would be revived, although their leader epochs may come from writes in this cluster.
 	if names := keptOf(p.Image, p.Peer.Catalog); names != nil {
-		p.refuse("A standby must begin empty, but this cluster keeps deleted copies of the source's topics: %s. If you don't need their records, run highwater undelete --purge here.", few(names))
+		p.refuse("A standby must begin empty, but this cluster keeps deleted topics that the source may have too: %s. If you don't need their records, run highwater undelete --purge here.", few(names))
 	}
 	if p.Cluster != "" && p.Cluster == s.Peer {
 		p.refuse("Both clusters have the cluster id %s, so the tools couldn't tell them apart. Check --source, or format this cluster again with another id.", s.Peer)

@@ -62,7 +62,11 @@ func TestFollowRefuses(t *testing.T) {
 	for _, r := range (kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}).Write(kept.Layout{Partitions: make([]kept.Partition, 1)}) {
 		deleted = append(deleted, r)
 	}
-	f(imageOf(t, deleted...), imageOf(t, orders("a", "b")...), "keeps deleted copies of the source's topics: orders")
+	f(imageOf(t, deleted...), imageOf(t, orders("a", "b")...), "keeps deleted topics that the source may have too: orders")
+	for _, r := range (&pair.State{Epoch: 1}).WriteValues(metadata.Empty(), nil) { // after a detach
+		deleted = append(deleted, r)
+	}
+	f(imageOf(t, deleted...), empty, "keeps deleted topics that the source may have too: orders")
 }
 
 func TestTopicBecomesTiered(t *testing.T) {
