@@ -214,11 +214,15 @@ func syncDir(name string) error {
 	return cmp.Or(dir.Sync(), dir.Close())
 }
 
+func (t *tieredTool) releases(s tiered.Span, forks *forkSearch) bool {
+	return !forks.withoutEntry[s.ID] && !t.leavesOut(s.Segment)
+}
+
 func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) error {
 	var segments []*tiered.Segment
 	for _, p := range partitions {
 		for _, s := range p.lost {
-			if !forks.withoutEntry[s.ID] && !t.leavesOut(s.Segment) {
+			if t.releases(s, forks) {
 				segments = append(segments, s.Segment)
 			}
 		}
@@ -248,6 +252,9 @@ func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) 
 		return fmt.Errorf("write to %s: %w", kafka.RemoteLogMetadata, err)
 	}
 	t.Env.Printf("Released %s.\n", tool.Many(len(segments), "segment"))
+	for _, p := range plans {
+		t.moveLaterGroups(p)
+	}
 	if t.unchecked != nil {
 		return tool.Exit(1)
 	}
@@ -259,7 +266,18 @@ func (t *tieredTool) release(partitions []divergedPartition, forks *forkSearch) 
 func (t *tieredTool) planGroupsOfHeld(partitions []divergedPartition, forks *forkSearch) (plans []groupPlan, _ error) {
 	for _, p := range partitions {
 		leader, found := forks.leaders[p.Key()]
-		if !found || !t.isHeld(leader.tieredPartition, leader.end) {
+		if !found {
+			continue
+		}
+		held, err := t.isHeld(leader.tieredPartition, leader.end)
+		if err != nil && !t.leaveGroups {
+			return nil, fmt.Errorf("%v: %w; if it doesn't, groups may skip new records; use --leave-groups to go on anyway", p.Partition, err)
+		}
+		if !held {
+			continue
+		}
+		if slices.ContainsFunc(p.lost, func(s tiered.Span) bool { return !t.releases(s, forks) }) {
+			t.Env.Printf("%v still takes no writes afterwards, because some of its segments can't be released. Its groups stay where they are.\n", p.Partition)
 			continue
 		}
 		plan, err := t.planGroups(leader.name(), leader.end)

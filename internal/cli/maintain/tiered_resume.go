@@ -182,12 +182,17 @@ func likelyLast(start kafka.Offset, starts []kafka.Offset) kafka.Offset {
 }
 
 // isHeld reports whether the leader takes no writes, because uploads go on after its end.
-func (t *tieredTool) isHeld(p *tieredPartition, end kafka.Offset) bool {
+func (t *tieredTool) isHeld(p *tieredPartition, end kafka.Offset) (bool, error) {
 	if !slices.ContainsFunc(t.catalog.List(p.Partition).Segments, func(u *tiered.Segment) bool { return u.Last >= end }) {
-		return false
+		return false, nil
 	}
 	a, err := t.ask(p.state.Leader, p, nil)
-	return err == nil && a.Held
+	if errors.Is(err, errOtherSoftware) { // it holds nothing
+		return false, nil
+	} else if err != nil {
+		return false, fmt.Errorf("ask broker %d whether it takes writes: %w", p.state.Leader, err)
+	}
+	return a.Held, nil
 }
 
 // examineReplicas reports whether no replica has a record or the leader is held, and chooses the
@@ -199,7 +204,11 @@ func (r *resumer) examineReplicas(s *resumeStep) (deleted kafka.Offset, lost boo
 			return 0, false, err
 		}
 		log := logs[s.name()]
-		if log.Start < log.End && r.isHeld(s.tieredPartition, log.End) {
+		held, err := r.isHeld(s.tieredPartition, log.End)
+		if log.Start < log.End && err != nil {
+			return 0, false, err
+		}
+		if log.Start < log.End && held {
 			s.notes = append(s.notes, fmt.Sprintf("Broker %d has only the offsets %d-%d. It drops them once it has found them in the bucket.", s.broker, log.Start, log.End-1))
 			return log.Start, true, nil
 		}
