@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
@@ -141,6 +142,28 @@ func TestSkippedDamage(t *testing.T) {
 	c.consume("a", kgo.ReadCommitted(), left)
 }
 
+// TestSkippedTransactionIndex damages an index that only readers with read_committed need.
+func TestSkippedTransactionIndex(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	c := newCluster(t, 1, peer.Options{Properties: peer.TieredInDir(bucket, 1)})
+	c.Start()
+	c.create("a", 1<<20, 1)
+	c.transact("a", 2, kgo.TryAbort)
+	later := c.transact("a", 2*perSegment, kgo.TryCommit)
+	c.awaitRemote(c.Nodes[0], "a", 0)
+	indexes := objectOf(t, bucket, 0, ".indexes")
+	content, err := os.ReadFile(indexes)
+	must.Succeed(t, err)
+	content[len(content)-logfile.AbortedEntrySize] ^= 1 // the version of the last part's only entry
+	must.Succeed(t, os.WriteFile(indexes, content, 0o666))
+	reader := c.Client(kgo.ConsumeTopics("a"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	c.awaitOutput("--offsets 0-10", "doctor", "--bootstrap-server", c.Servers())
+	reader.Close()
+	c.run(0, "Move the old objects", "skip-lost", append(skipArgs, "0-10", "--force")...)
+	c.consume("a", kgo.ReadCommitted(), later[perSegment-2:])
+}
+
 // objectOf returns the file of topic a's segment with a base offset.
 func objectOf(t *testing.T, bucket string, base int64, suffix string) (found string) {
 	must.Succeed(t, filepath.WalkDir(bucket, func(name string, _ fs.DirEntry, err error) error {
@@ -255,7 +278,8 @@ func TestUndeleteWithoutLog(t *testing.T) {
 // TestReleaseMovesGroupsBack ends a leader's hold by giving its uploads up.
 func TestReleaseMovesGroupsBack(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, peer.Options{Properties: peer.TieredInDir(t.TempDir(), 1)})
+	bucket := t.TempDir()
+	c := newCluster(t, 1, peer.Options{Properties: peer.TieredInDir(bucket, 1)})
 	c.Start()
 	c.run(0, "", "configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "highwater.deleted.topics.retention.ms=600000")
 	c.create("a", 1<<20, 1)
@@ -270,6 +294,8 @@ func TestReleaseMovesGroupsBack(t *testing.T) {
 	c.awaitOutput("Restored a", "undelete", "--topic", "a", "--yes", "--force", "--bootstrap-server", c.Servers())
 	c.awaitOutput("take no writes", "doctor", "--bootstrap-server", c.Servers())
 	c.awaitTiered("Move group g back from offset 25 to 0.", "diverged", "--release", "--dry-run")
+	first := strings.TrimSuffix(objectOf(t, bucket, 0, ".log"), ".log")
+	c.run(0, "Its groups stay where they are", "tiered", "diverged", "--release", "--dry-run", "--leave-out="+first[len(first)-22:])
 	c.run(0, "Released 2 segments.", "tiered", "diverged", "--release", "--yes")
 	out, err := peer.Tool(peer.Highwater, "consumer-groups", "--describe", "--group", "g", "--bootstrap-server", c.Servers()).CombinedOutput()
 	if !regexp.MustCompile(` a +0 +0 `).Match(out) {

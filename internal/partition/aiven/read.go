@@ -160,5 +160,9 @@ func (s *Store) readPart(ctx context.Context, l *layout, position, size int64) (
 	if err := s.bucket.Read(ctx, l.indexesKey, position, b); err != nil {
 		return nil, err
 	}
-	return l.sealer.open(b)
+	b, err := l.sealer.open(b)
+	if err != nil {
+		return nil, fmt.Errorf("an index is %w: %w", tiered.ErrDamaged, err)
+	}
+	return b, nil
 }

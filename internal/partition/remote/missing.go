@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // These values count task intervals, and are guesses.
@@ -50,7 +51,17 @@ func (m *Manager) verify(ctx context.Context, seg *tiered.Segment) error {
 	return failed(seg, err)
 }
 
-// doubt lets the next verifications of a segment read an offset.
+// noteDamage looks at the error of a read from an offset on. If the bytes were damaged, the segment
+// counts as missing until a verification can read it, so that readers prefer a stand-in at once.
+func (m *Manager) noteDamage(seg *tiered.Segment, offset kafka.Offset, err error) {
+	if errors.Is(err, tiered.ErrDamaged) {
+		m.doubt(seg, offset)
+		m.setMissing(seg, true)
+		m.downloadFailed(seg, err)
+	}
+}
+
+// doubt lets the next verifications read a segment from an offset on.
 func (m *Manager) doubt(seg *tiered.Segment, offset kafka.Offset) {
 	s := m.shardOf(seg.Partition)
 	s.locked(func() {
@@ -60,15 +71,18 @@ func (m *Manager) doubt(seg *tiered.Segment, offset kafka.Offset) {
 	})
 }
 
-// rereadDoubted returns ErrUnreadable if the store still has damaged bytes at the doubted offset.
-// Otherwise the doubt ends, because the download was wrong or the object has been restored.
+// rereadDoubted returns ErrUnreadable if the transaction index is damaged, or a batch from the
+// doubted offset on. Otherwise the doubt ends: the download was wrong, or the object is restored.
 func (m *Manager) rereadDoubted(ctx context.Context, seg *tiered.Segment) error {
 	s := m.shardOf(seg.Partition)
 	s.locked(func() { seg = s.catalog.Segment(seg.Partition, seg.ID) })
 	if seg == nil || seg.Doubted == nil {
 		return nil
 	}
-	err := m.source.readsAt(ctx, seg, *seg.Doubted)
+	_, err := m.source.aborted(ctx, seg)
+	if err == nil {
+		err = m.source.scan(ctx, seg, *seg.Doubted, func(record.Batch, int64) bool { return true })
+	}
 	if errors.Is(err, tiered.ErrDamaged) {
 		return fmt.Errorf("%w: %w", tiered.ErrUnreadable, err)
 	} else if err == nil {

@@ -194,10 +194,7 @@ func (m *Manager) read(ctx context.Context, r *cachedReader, k *outlook, q readQ
 	if err != nil && r.forgetDamage() {
 		b, err = m.source.read(ctx, r, p, q.offset, min(end, p.End), size)
 	}
-	if errors.Is(err, tiered.ErrDamaged) {
-		m.doubt(p.Segment, q.offset)
-		m.downloadFailed(p.Segment, err)
-	}
+	m.noteDamage(p.Segment, q.offset, err)
 	if err != nil || b.size == 0 {
 		return b, err
 	}
@@ -237,6 +234,7 @@ func (m *Manager) aborted(ctx context.Context, k *outlook, from, to kafka.Offset
 		}
 		entries, err := m.source.aborted(ctx, p.Segment)
 		if err != nil {
+			m.noteDamage(p.Segment, p.Last, err)
 			return nil, err
 		}
 		for _, e := range entries {

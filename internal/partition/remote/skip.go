@@ -53,9 +53,7 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 		return loss, errors.New("other offsets are lost now; repeat the command")
 	}
 	for _, lost := range loss.Lost {
-		if err := m.describeRemains(ctx, k, lost, &loss); err != nil {
-			return loss, err
-		}
+		m.describeRemains(ctx, k, lost, &loss)
 		s, guessed, err := m.standInFor(ctx, k, lost)
 		if err == nil && q.Drop {
 			err = m.uploadStandIn(ctx, k, s)
@@ -68,21 +66,16 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 	return loss, nil
 }
 
-// describeRemains finds the segments of a lost range whose objects are only damaged or incomplete.
-func (m *Manager) describeRemains(ctx context.Context, k *outlook, lost tiered.Range, loss *tiered.Loss) error {
+// describeRemains finds the segments of a lost range whose records aren't known to be gone.
+func (m *Manager) describeRemains(ctx context.Context, k *outlook, lost tiered.Range, loss *tiered.Loss) {
 	for _, p := range k.served().Unreadable(lost.First, lost.Last+1) {
 		if p.Doubted != nil {
 			loss.Doubted = append(loss.Doubted, *p.Doubted)
 		}
-		err := m.source.readsAt(ctx, p.Segment, p.Start)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err == nil || errors.Is(err, tiered.ErrDamaged) {
+		if err := m.source.readsAt(ctx, p.Segment, p.Start); !errors.Is(err, tiered.ErrMissing) {
 			loss.Remains = append(loss.Remains, tiered.Range{First: p.From, Last: p.End - 1})
 		}
 	}
-	return nil
 }
 
 // lookAtLosses asks the store about the segments in a range, and about its lost neighbors. It also

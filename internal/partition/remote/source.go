@@ -263,10 +263,11 @@ func (s *source) aborted(ctx context.Context, seg *tiered.Segment) ([]logfile.Ab
 		return nil, failed(seg, err)
 	}
 	entries, err := logfile.DecodeAborted(b, seg.Start)
-	if err == nil {
-		s.aborts.put(seg.ID, entries, len(b))
+	if err != nil {
+		return nil, failed(seg, fmt.Errorf("its transaction index is %w: %w", tiered.ErrDamaged, err))
 	}
-	return entries, failed(seg, err)
+	s.aborts.put(seg.ID, entries, len(b))
+	return entries, nil
 }
 
 // history returns the leader epochs below end that a segment's uploader had.
