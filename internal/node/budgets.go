@@ -50,17 +50,19 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 	if !c.RemoteLogStorageSystemEnable() {
 		return list, nil
 	}
-	uploads, part := c.RemoteLogManagerCopierThreadPoolSize(), storeconf.UploadPart(c)
-	if part > 0 {
-		uploads = min(uploads, b.UploadsOf(part))
-		list = append(list, Budget{Name: "parts of uploads", Bytes: b.Uploads})
+	upload, threads := storeconf.UploadMemory(c), c.RemoteLogManagerCopierThreadPoolSize()
+	if upload.Buffers > 0 {
+		list = append(list, Budget{Name: "buffers and parts of uploads", Bytes: b.UploadBytes()})
+	}
+	if upload.Part > 0 {
+		list = append(list, Budget{Name: "parts of uploads", Count: min(threads, b.LargeUploads(upload))})
 	}
 	return append(list,
-		Budget{Name: "uploads", Count: uploads},
+		Budget{Name: "uploads", Count: min(threads, b.Copiers(upload))},
 		Budget{Name: "remote cache", Bytes: b.RemoteCache},
 		Budget{Name: "remote responses", Bytes: b.RemoteResponses},
 		Budget{Name: "decompressions of remote chunks", Count: b.Decoders},
-	), b.Shortfalls(c, part)
+	), b.Shortfalls(c, upload)
 }
 
 // budgets returns the budgets for the effective configuration.

@@ -49,7 +49,7 @@ func tierOptions(c *config.Broker, store tiered.Store, b budget.Budgets) (o tier
 	if o.Catalog, bad = tieredloop.ReadCatalogSettings(c); bad != nil {
 		return o, bad.Key, &StartError{Class: bad.Class, Text: bad.Text}
 	}
-	o.Store = store
+	o.Store, o.MaxCopiers = store, b.Copiers(storeconf.UploadMemory(c))
 	if store == nil {
 		o.Store, err = storeconf.Open(c, b)
 	}
@@ -92,7 +92,7 @@ func (t *tiers) configure(c *config.Broker, b budget.Budgets) {
 		return
 	}
 	t.manager.SetCacheMemory(b.RemoteCache)
-	shortfalls := b.Shortfalls(c, storeconf.UploadPart(c))
+	shortfalls := b.Shortfalls(c, storeconf.UploadMemory(c))
 	for _, s := range shortfalls {
 		if !slices.Contains(t.shortfalls, s) {
 			t.log.Warn("the memory allows fewer threads than a key asks for", "key", s.Key, "value", s.Threads, "allowed", s.Allowed, "fix", s.Fix)

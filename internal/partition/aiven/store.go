@@ -19,7 +19,7 @@ type Options struct {
 	ChunkSize  int
 	UploadRate int64              // bytes per second for all uploads; 0 means no limit
 	Custom     [CustomFields]bool // the fields of the custom metadata
-	Decoders   int                // chunks that are decompressed at a time; 0 means 1
+	Decoders   int                // chunks that are decompressed at a time, and again compressed; 0 means 1
 
 	Compress       bool
 	SkipCompressed bool // don't compress a segment whose first batch is compressed
@@ -36,6 +36,8 @@ type Store struct {
 	layouts cache[segmentID, *layout]
 	// decoding has a value for each chunk that readInPlace has in memory twice.
 	decoding chan struct{}
+	// compressing has a value for each zstd encoder in use, which has some megabytes.
+	compressing chan struct{}
 }
 
 // The suffixes of a segment's objects.
@@ -49,7 +51,8 @@ const layoutCacheBytes = 8 << 20 // some thousand segments
 
 // New returns a store. It does no I/O.
 func New(bucket objstore.Bucket, opt Options) *Store {
-	s := &Store{bucket: bucket, opt: opt, decoding: make(chan struct{}, max(opt.Decoders, 1))}
+	turns := max(opt.Decoders, 1)
+	s := &Store{bucket: bucket, opt: opt, decoding: make(chan struct{}, turns), compressing: make(chan struct{}, turns)}
 	s.pace.rate = opt.UploadRate
 	s.layouts.limit = layoutCacheBytes
 	return s

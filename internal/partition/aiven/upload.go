@@ -96,7 +96,9 @@ func (s *Store) putLog(ctx context.Context, key string, log *io.SectionReader, m
 			return log.Size(), s.put(ctx, key, log)
 		}
 	}
-	e := &encoder{log: log, left: size, compressed: m.Compression, sealer: sealer, chunk: make([]byte, min(size, chunkSize))}
+	longest := min(size, chunkSize)
+	e := &encoder{log: log, left: size, compressed: m.Compression, compressing: s.compressing, sealer: sealer,
+		chunk: make([]byte, longest, maxStored(longest)), spare: make([]byte, 0, maxStored(longest))}
 	if err := s.put(ctx, key, e); err != nil {
 		return 0, err
 	}
@@ -106,17 +108,21 @@ func (s *Store) putLog(ctx context.Context, key string, log *io.SectionReader, m
 	return e.total, nil
 }
 
+// EncoderChunks is the number of chunks that a compressed or encrypted upload has in memory.
+const EncoderChunks = 2
+
 // encoder reads a segment file as its stored chunks.
 type encoder struct {
-	log        io.Reader
-	left       int // bytes of log
-	compressed bool
-	sealer     *sealer
+	log         io.Reader
+	left        int // bytes of log
+	compressed  bool
+	compressing chan struct{}
+	sealer      *sealer
 
-	chunk, frame, sealed []byte // a buffer for each step
-	unread               []byte
-	sizes                []uint32
-	total                int64
+	chunk, spare []byte // each step reads one, and writes the other
+	unread       []byte
+	sizes        []uint32
+	total        int64
 }
 
 func (e *encoder) Read(b []byte) (int, error) {
@@ -139,13 +145,14 @@ func (e *encoder) next() error {
 		return err
 	}
 	e.left -= len(b)
+	free := e.spare
 	if e.compressed {
-		e.frame = compress(e.frame[:0], b)
-		b = e.frame
+		e.compressing <- struct{}{}
+		b, free = compress(free, b), e.chunk[:0]
+		<-e.compressing
 	}
 	if e.sealer != nil {
-		e.sealed = e.sealer.seal(e.sealed[:0], b)
-		b = e.sealed
+		b = e.sealer.seal(free, b)
 	}
 	e.unread, e.sizes, e.total = b, append(e.sizes, uint32(len(b))), e.total+int64(len(b))
 	return nil

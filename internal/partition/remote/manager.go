@@ -25,6 +25,7 @@ type Options struct {
 	Config     func() *config.Broker
 	Store      tiered.Store
 	Reads      ReadOptions
+	MaxCopiers int // the uploads that the memory allows at a time; 0 means no limit
 	Topic      Topic
 	Partitions int32 // of Topic
 	// AwaitMetadata waits until Replicas has all metadata that was committed before the call.
@@ -45,6 +46,15 @@ type Options struct {
 	Now        func() time.Time
 	NewID      func() kafka.UUID
 	Info, Warn func(msg string, args ...any)
+}
+
+// copiers returns the number of uploads at a time.
+func (o *Options) copiers() int {
+	threads := o.Config().RemoteLogManagerCopierThreadPoolSize()
+	if o.MaxCopiers > 0 {
+		return min(threads, o.MaxCopiers)
+	}
+	return threads
 }
 
 // Manager does the work for all tiered partitions of a broker. It implements replica.Remote.
@@ -93,7 +103,7 @@ func New(o Options) *Manager {
 	for n := range o.Partitions {
 		m.shards = append(m.shards, newShard(m, n))
 	}
-	m.copiers.start, m.copiers.size = o.Go, func() int { return o.Config().RemoteLogManagerCopierThreadPoolSize() }
+	m.copiers.start, m.copiers.size = o.Go, o.copiers
 	m.deleters.start, m.deleters.size = o.Go, func() int { return o.Config().RemoteLogManagerExpirationThreadPoolSize() }
 	m.confirmers.start, m.confirmers.size = o.Go, m.deleters.size
 	m.copyQuota.limit, m.fetchQuota.limit = copyLimit, fetchLimit

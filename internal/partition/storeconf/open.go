@@ -95,12 +95,14 @@ func (k *keys) supported(key, value string, builtIn ...string) {
 
 const uploadRateKey = "upload.rate.limit.bytes.per.second"
 
+func (k *keys) chunkSize() int64 { return k.number("chunk.size", 0, 1, math.MaxInt32/2) }
+
 func (k *keys) objectOptions() aiven.Options {
 	k.required("chunk.size", "4194304, the advised size")
 	opt := aiven.Options{
 		Prefix:         k.text("key.prefix"),
 		MaskPrefix:     k.flag("key.prefix.mask", false),
-		ChunkSize:      int(k.number("chunk.size", 0, 1, math.MaxInt32/2)),
+		ChunkSize:      int(k.chunkSize()),
 		UploadRate:     k.number(uploadRateKey, 0, 1<<20, 1e9),
 		Compress:       k.flag("compression.enabled", false),
 		SkipCompressed: k.flag("compression.heuristic.enabled", false),

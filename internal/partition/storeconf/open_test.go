@@ -149,18 +149,19 @@ func TestEndpointFromVariables(t *testing.T) {
 	f(nil, "localhost", b, "AWS_ENDPOINT_URL_S3 is not the URL")
 }
 
-func TestUploadPart(t *testing.T) {
-	f := func(lines string, want int64) {
+func TestUploadMemory(t *testing.T) {
+	f := func(lines string, buffers, part int64) {
 		t.Helper()
-		if got := UploadPart(parse(t, "/keys", lines)); got != want {
-			t.Errorf("got %d, want %d", got, want)
+		want := budget.Upload{Buffers: buffers, Part: part}
+		if got := UploadMemory(parse(t, "/keys", lines+" *chunk.size=4194304")); got != want {
+			t.Errorf("got %v, want %v", got, want)
 		}
 	}
-	f(inS3, 0)
-	f(inDir+pair, 0)
-	f(inS3+pair, 25<<20)
-	f(inS3+"*compression.enabled=true", 25<<20)
-	f(inS3+"*upload.rate.limit.bytes.per.second=2000000 *storage.s3.multipart.upload.part.size=8388608", 8<<20)
+	f(inS3, 0, 0)
+	f(inDir+pair, 8<<20, 0)
+	f(inS3+pair, 9<<20, 25<<20)
+	f(inS3+"*compression.enabled=true", 9<<20, 25<<20)
+	f(inS3+"*upload.rate.limit.bytes.per.second=2000000 *storage.s3.multipart.upload.part.size=8388608", 1<<20, 8<<20)
 }
 
 // The store answers no upload until as many as the budget allows have arrived.

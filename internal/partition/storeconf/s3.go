@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/partition/aiven"
 	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs/awsconf"
@@ -64,15 +65,18 @@ func (k *keys) partSize() int64 {
 	return k.number("storage.s3.multipart.upload.part.size", 25<<20, 5<<20, math.MaxInt32)
 }
 
-// UploadPart returns the memory that each upload of a node needs for its current part. That is 0 if
-// parts are sent from their files.
-func UploadPart(cfg *config.Broker) int64 {
+// UploadMemory returns the memory that each upload of a node needs.
+func UploadMemory(cfg *config.Broker) (u budget.Upload) {
 	k := &keys{values: cfg.RemoteStoreKeys()}
-	streamed := k.flag("compression.enabled", false) || k.flag("encryption.enabled", false) || k.text(uploadRateKey) != ""
-	if !streamed || k.text("storage.backend.class") != s3Class {
-		return 0
+	encoded := k.flag("compression.enabled", false) || k.flag("encryption.enabled", false)
+	if encoded {
+		u.Buffers = aiven.EncoderChunks * k.chunkSize()
 	}
-	return k.partSize()
+	if streamed := encoded || k.text(uploadRateKey) != ""; streamed && k.text("storage.backend.class") == s3Class {
+		u.Buffers += objstore.SmallPart
+		u.Part = k.partSize()
+	}
+	return u
 }
 
 const (

@@ -28,6 +28,7 @@ type Options struct {
 	Store                  tiered.Store
 	Cache                  config.RemoteCache
 	ResponseBytes          int64 // for remote records that wait for their clients
+	MaxCopiers             int   // see remote.Options
 	FS                     vfs.FS
 	Catalog                CatalogSettings
 	HoldsDeletions         func(*metadata.Image) bool
@@ -59,7 +60,7 @@ func New(o Options) *Loop {
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
 		DeletesRepeatedUploads: o.DeletesRepeatedUploads, OfOriginal: o.OfOriginal,
-		Reads: readOptions(&l.o), Await: awaitEnd,
+		MaxCopiers: o.MaxCopiers, Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})
 	return l

@@ -11,6 +11,7 @@ package budget
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/highwater/highwater/internal/config"
 )
@@ -30,7 +31,7 @@ type Budgets struct {
 	RemoteResponses int64
 
 	Conversions int // for old consumers, and again for old producers
-	Decoders    int // of compressed remote chunks
+	Decoders    int // of compressed remote chunks, and as many encoders
 }
 
 // The fractions are guesses that let 64 cores with 128 GiB move 2 GB/s. They leave most of the
@@ -92,8 +93,36 @@ func remoteCache(m Machine, c *config.Broker) int64 {
 	return max(cache.MemoryBytes, m.Memory/cachePart, forThreads)
 }
 
+// Upload is the memory that one upload needs. It is zero if segments are sent from their files.
+type Upload struct {
+	Buffers int64 // from its start to its end, also while it waits for a part
+	Part    int64 // while it fills and sends a part; uploads take turns with those
+}
+
 // UploadsOf returns how many uploads can each hold a part of this size. One always can.
 func (b Budgets) UploadsOf(part int64) int { return int(max(b.Uploads/part, 1)) }
+
+// UploadBytes returns the memory for the parts and the buffers of all uploads.
+func (b Budgets) UploadBytes() int64 { return b.Uploads + b.Uploads/2 }
+
+// Copiers returns how many uploads may be under way. Either their buffers fit beside all parts, or
+// each fits together with a part of its own. One always may.
+func (b Budgets) Copiers(u Upload) int {
+	if u.Buffers == 0 {
+		return math.MaxInt32
+	}
+	besideAllParts := (b.UploadBytes() - b.Uploads) / u.Buffers
+	withOwnParts := b.UploadBytes() / (u.Buffers + u.Part)
+	return int(max(besideAllParts, withOwnParts, 1))
+}
+
+// LargeUploads returns how many uploads of large segments can work at a time.
+func (b Budgets) LargeUploads(u Upload) int {
+	if u.Part == 0 {
+		return b.Copiers(u)
+	}
+	return min(b.Copiers(u), b.UploadsOf(u.Part))
+}
 
 // Shortfall is a key for threads that the memory can't serve in full.
 type Shortfall struct {
@@ -106,9 +135,8 @@ func (s Shortfall) String() string {
 	return fmt.Sprintf("%s is %d, but the memory allows only %d of them to work at a time.", s.Key, s.Threads, s.Allowed)
 }
 
-// Shortfalls returns the keys that are set, and ask for more than the budgets allow. uploadPart is
-// the memory that each upload needs, or 0.
-func (b Budgets) Shortfalls(c *config.Broker, uploadPart int64) (found []Shortfall) {
+// Shortfalls returns the keys that are set, and ask for more than the budgets allow.
+func (b Budgets) Shortfalls(c *config.Broker, u Upload) (found []Shortfall) {
 	if !c.IsBroker || !c.RemoteLogStorageSystemEnable() {
 		return nil
 	}
@@ -117,10 +145,12 @@ func (b Budgets) Shortfalls(c *config.Broker, uploadPart int64) (found []Shortfa
 			found = append(found, Shortfall{key, threads, allowed, fix})
 		}
 	}
-	if uploadPart > 0 {
-		check("remote.log.manager.copier.thread.pool.size", c.RemoteLogManagerCopierThreadPoolSize(), b.UploadsOf(uploadPart),
-			"Give the broker more memory, or lower "+c.RemoteLogStorageManagerImplPrefix()+"storage.s3.multipart.upload.part.size.")
+	size := "chunk.size"
+	if u.Part > u.Buffers {
+		size = "storage.s3.multipart.upload.part.size"
 	}
+	check("remote.log.manager.copier.thread.pool.size", c.RemoteLogManagerCopierThreadPoolSize(), b.LargeUploads(u),
+		"Give the broker more memory, or lower "+c.RemoteLogStorageManagerImplPrefix()+size+".")
 	check("remote.log.reader.threads", c.RemoteLogReaderThreads(), int(b.RemoteCache/perDownload),
 		"Give the broker more memory, or a MemoryChunkCache with a larger "+c.RemoteLogStorageManagerImplPrefix()+"fetch.chunk.cache.size.")
 	return found

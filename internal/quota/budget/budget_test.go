@@ -47,24 +47,43 @@ func TestBudgets(t *testing.T) {
 	f(128<<30, 64, cacheSize+"-1", "4096 8192 1024 1024 32 64")
 }
 
+var usualUpload = Upload{Buffers: 9 << 20, Part: 25 << 20}
+
+func TestCopiersFitIntoTheMemory(t *testing.T) {
+	f := func(memory int64, u Upload, want int) {
+		t.Helper()
+		b := Of(Machine{memory, 64}, broker(t, ""))
+		n := b.Copiers(u)
+		if need := int64(n)*u.Buffers + int64(b.LargeUploads(u))*u.Part; n != want || need > b.UploadBytes() {
+			t.Errorf("%d uploads need %d MiB, want %d uploads", n, need>>20, want)
+		}
+	}
+	f(512<<20, usualUpload, 5)
+	f(512<<20, Upload{9 << 20, 5 << 20}, 10)
+	f(512<<20, Upload{Buffers: 9 << 20}, 16)
+	f(512<<20, Upload{65 << 20, 25 << 20}, 1)
+	f(128<<30, usualUpload, 455)
+}
+
 func TestShortfalls(t *testing.T) {
-	f := func(memory int64, lines string, part int64, want string) {
+	f := func(memory int64, lines string, u Upload, want string) {
 		t.Helper()
 		c, got := broker(t, lines), ""
-		for _, s := range Of(Machine{memory, 2}, c).Shortfalls(c, part) {
+		for _, s := range Of(Machine{memory, 2}, c).Shortfalls(c, u) {
 			got += fmt.Sprint(" ", s.Key, "=", s.Allowed)
 		}
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	f(512<<20, "", 25<<20, "") // nobody has asked for the default
-	f(512<<20, copiers+"16", 25<<20, copiers+"4")
-	f(512<<20, copiers+"16", 1<<30, copiers+"1")
-	f(512<<20, copiers+"16", 0, "")
-	f(512<<20, copiers+"16", 5<<20, "")
-	f(8<<30, copiers+"16"+readers+"128", 25<<20, "")
-	f(8<<30, readers+"129", 0, readers+"128")
-	f(8<<30, readers+"20"+cacheSize+"67108864", 0, readers+"16")
-	f(512<<20, readers+"129 remote.log.storage.system.enable=false", 0, "")
+	f(512<<20, "", usualUpload, "") // nobody has asked for the default
+	f(512<<20, copiers+"16", usualUpload, copiers+"4")
+	f(512<<20, copiers+"16", Upload{9 << 20, 1 << 30}, copiers+"1")
+	f(512<<20, copiers+"16", Upload{}, "")
+	f(512<<20, copiers+"16", Upload{9 << 20, 5 << 20}, copiers+"10")
+	f(512<<20, copiers+"100", Upload{Buffers: 9 << 20}, copiers+"16")
+	f(8<<30, copiers+"16"+readers+"128", usualUpload, "")
+	f(8<<30, readers+"129", Upload{}, readers+"128")
+	f(8<<30, readers+"20"+cacheSize+"67108864", Upload{}, readers+"16")
+	f(512<<20, readers+"129 remote.log.storage.system.enable=false", Upload{}, "")
 }

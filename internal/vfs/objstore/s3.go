@@ -30,7 +30,7 @@ type S3Options struct {
 	Authorities    []*x509.Certificate // trusted besides the system's, also for STS
 	StorageClass   string
 	PartSize       int64
-	// Parts limits the uploads that hold more than smallPart in memory. 0 means 1.
+	// Parts limits the uploads that hold more than SmallPart in memory. 0 means 1.
 	Parts int
 	// TryCRC sends CRC-32C with whole objects, unless the server refuses or ignores it. MD5 takes
 	// as much CPU time as all the rest of an upload.

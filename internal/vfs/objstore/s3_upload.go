@@ -26,14 +26,14 @@ func (s *S3) Put(ctx context.Context, key string, content io.Reader) error {
 			return part, nil
 		})
 	}
-	parts := streamParts{s: s, content: content, small: make([]byte, min(smallPart, s.opt.PartSize))}
+	parts := streamParts{s: s, content: content, small: make([]byte, min(SmallPart, s.opt.PartSize))}
 	err := s.put(ctx, key, func() (*io.SectionReader, error) { return parts.next(ctx) })
 	parts.release(err == nil)
 	return err
 }
 
-// smallPart is a guess. Each upload may hold this much outside of S3Options.Parts.
-const smallPart = 1 << 20
+// SmallPart is a guess. Each upload may hold this much outside of S3Options.Parts.
+const SmallPart = 1 << 20
 
 // streamParts buffers the parts of content that can be read only once. A small part waits for
 // nobody. For each other part, the upload queues for memory again, so no upload waits for the whole

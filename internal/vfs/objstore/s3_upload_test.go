@@ -30,11 +30,11 @@ func TestUploadsTakeTurnsWithTheMemory(t *testing.T) {
 			fmt.Fprint(w, "<R><Bucket>bucket</Bucket><UploadId>1</UploadId></R>")
 			return w.Result(), nil
 		})
-		s.opt.PartSize, s.opt.StallTimeout, s.buffers = 2*smallPart, time.Hour, make(chan struct{}, 1)
+		s.opt.PartSize, s.opt.StallTimeout, s.buffers = 2*SmallPart, time.Hour, make(chan struct{}, 1)
 		var large sync.WaitGroup
 		defer large.Wait()
 		large.Go(func() {
-			if err := s.Put(t.Context(), "large", stream(10*smallPart)); err != nil {
+			if err := s.Put(t.Context(), "large", stream(10*SmallPart)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -49,20 +49,20 @@ func TestUploadsTakeTurnsWithTheMemory(t *testing.T) {
 			}
 		}
 		f(100, 0)
-		f(smallPart+1, partTime)
+		f(SmallPart+1, partTime)
 
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := s.Put(ctx, "stopped", stream(smallPart+1)); err == nil {
+		if err := s.Put(ctx, "stopped", stream(SmallPart+1)); err == nil {
 			t.Error("the wait for memory has outlasted its context")
 		}
 	})
 }
 
 func TestStreamsOfAllSizesArriveWhole(t *testing.T) {
-	const partSize = 2 * smallPart
-	for _, size := range []int{0, 1, smallPart - 1, smallPart, smallPart + 1, partSize, partSize + 1, partSize + smallPart + 1} {
+	const partSize = 2 * SmallPart
+	for _, size := range []int{0, 1, SmallPart - 1, SmallPart, SmallPart + 1, partSize, partSize + 1, partSize + SmallPart + 1} {
 		var got []byte
 		s := withoutNetwork(t, func(r *http.Request) (*http.Response, error) {
 			if r.Method == "PUT" && r.Body != nil {
