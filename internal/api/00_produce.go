@@ -9,6 +9,7 @@ package api
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -283,21 +284,33 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	return nil
 }
 
-// validate checks a partition's records, and converts those of an old format. A compressed message
-// is unpacked as a whole, so only a few conversions may run at once.
+// validate checks a partition's records, and converts those of an old format.
 func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validated, error) {
-	if r.Version >= 3 || !isOldWrapper(records) {
+	if r.Version >= 3 || !c.needsConversionTurn(records) {
 		return record.Validate(records, &c.check)
 	}
 	var v *record.Validated
-	var err error
-	r.Convert(admission.Client, func() { v, err = record.Validate(records, &c.check) })
+	err := c.broker.convert(r, admission.Client, func(maxUnpacked int) (err error) {
+		c.check.MaxUnpacked = maxUnpacked
+		v, err = record.Validate(records, &c.check)
+		return err
+	})
+	if tooLargeToConvert(err) { // these versions carry no text
+		c.check.Faults.CountFault(record.TooLarge, len(records))
+		causesOf(r).logAny(fmt.Errorf("the messages of an old producer are refused in partition %v: %w; send smaller batches, or upgrade the client", c.check.Partition, err))
+	}
 	return v, err
 }
 
-func isOldWrapper(records []byte) bool {
+// needsConversionTurn reports whether records have an old format, and may need much memory. A
+// compressed message is unpacked as a whole.
+func (c *produceCall) needsConversionTurn(records []byte) bool {
 	b, _, err := record.Next(records)
-	return err == nil && b != nil && b.Magic() < 2 && b.Codec() != codec.None
+	if err != nil || b == nil || b.Magic() >= 2 {
+		return false
+	}
+	usual := c.broker.UsualUnpacked
+	return b.Codec() != codec.None || usual > 0 && len(records) > usual
 }
 
 // refused adds the log start offset to the response and returns err. Kafka includes the log start

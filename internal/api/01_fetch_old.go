@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/codec"
@@ -33,6 +34,9 @@ const (
 	maxConverted = 2 << 20
 	// conversionStep is how much is read at once, and converted in one turn. It is a guess.
 	conversionStep = 64 << 10
+	// storedPerUnpacked is how much larger than Broker.MaxUnpacked a stored batch may be. It is a
+	// guess: a batch that is only copied needs a fraction of the memory.
+	storedPerUnpacked = 4
 )
 
 func (c *fetchCall) converts() bool { return c.version < 4 }
@@ -85,7 +89,7 @@ func (c *fetchCall) findsOnlyMarkers(out *replica.Read) bool {
 // awaitConversion responds as soon as the server has the memory.
 func (c *fetchCall) awaitConversion() *rpc.Pending {
 	p := &rpc.Pending{
-		ConversionBytes: int32(2 * min(c.size, maxConverted)), // the batches and the messages
+		ConversionBytes: int32(2 * c.mostRead()), // the batches and the messages
 		Finish: func(r *rpc.Request, _ bool) {
 			c.size = min(c.size, conversionLimit(r)) // the quota must not charge for the rest
 			c.respond(r)
@@ -94,6 +98,26 @@ func (c *fetchCall) awaitConversion() *rpc.Pending {
 	}
 	p.Complete()
 	return p
+}
+
+// mostRead returns how many bytes of batches a conversion may hold. A batch is read as a whole, and
+// all that a partition has found may be one batch.
+func (c *fetchCall) mostRead() int {
+	most := min(c.size, maxConverted)
+	for _, t := range c.resp.Topics {
+		for i := range t.Partitions {
+			if s, ok := t.Partitions[i].Source.(*records); ok {
+				most = max(most, min(s.Len(), c.broker.maxConvertedBatch()))
+			}
+		}
+	}
+	return most
+}
+
+// maxConvertedBatch returns the size of the largest stored batch that an old consumer can get.
+func (b *Broker) maxConvertedBatch() int {
+	const most = math.MaxInt32 / 2 // twice that fits into Pending.ConversionBytes
+	return cmp.Or(storedPerUnpacked*b.MaxUnpacked, most)
 }
 
 func conversionLimit(r *rpc.Request) int {
@@ -125,7 +149,7 @@ func (c *fetchCall) convert(r *rpc.Request) {
 
 // convertPartition returns how much of the response's free space it has used.
 func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionResponse, s *records, space int) (used int) {
-	v := conversion{DownConverter: record.DownConverter{From: s.offset}, request: r, space: space, found: s.Len(), next: s.offset}
+	v := conversion{DownConverter: record.DownConverter{From: s.offset}, broker: c.broker, request: r, space: space, found: s.Len(), next: s.offset}
 	if c.version >= 2 {
 		v.Magic = 1
 	}
@@ -142,7 +166,7 @@ func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionRespo
 		s.from.Count(replica.ConvertedMessagesOut, int64(v.Records))
 	} else if err != nil {
 		countFailedRead(s.from, err)
-		if errors.Is(err, kerr.UnsupportedCompressionType) {
+		if errors.Is(err, kerr.UnsupportedCompressionType) || tooLargeToConvert(err) {
 			c.logStuck(s.from, err)
 		}
 		var p SessionPartition
@@ -171,6 +195,7 @@ func (c *fetchCall) convertNext(r *rpc.Request, rep *replica.Replica, v *convers
 // conversion is that of one partition.
 type conversion struct {
 	record.DownConverter
+	broker  *Broker
 	request *rpc.Request
 	found   int          // bytes of batches that the fetch has found within its limits
 	space   int          // what is left of the response's limit
@@ -183,36 +208,44 @@ type conversion struct {
 func (v *conversion) addSlice(s *storage.Slice) (err error) {
 	var buf []byte
 	for pos, need := 0, record.PeekHeader; pos+need <= s.Len() && !v.full && err == nil; {
+		if most := v.broker.maxConvertedBatch(); need > most {
+			return record.TooLargeToConvert{Limit: most}
+		}
 		n := min(max(need, conversionStep), s.Len()-pos)
 		buf = slices.Grow(buf[:0], n)[:n]
 		if got, err := s.ReadAt(buf, int64(pos)); got < n {
 			return kerr.KafkaStorageError.With("read records to convert: %v", err)
 		}
-		var rest []byte
-		v.request.Convert(admission.Background, func() { rest, err = v.addBatches(buf) })
+		rest := buf
+		err = v.broker.convert(v.request, admission.Background, func(maxUnpacked int) (err error) {
+			v.MaxUnpacked = maxUnpacked
+			rest, err = v.addBatches(rest)
+			return err
+		})
 		size, _, _ := record.PeekSize(rest) // addBatches has returned its error
 		pos, need = pos+n-len(rest), max(size, record.PeekHeader)
 	}
 	return err
 }
 
-// addBatches returns the bytes that are no complete batch. As in Kafka, only the messages of the
-// first batch may need more than the size of what the fetch has found.
+// addBatches returns the bytes that are no complete batch, or those from the batch that has failed.
+// As in Kafka, only the messages of the first batch may need more than the size of what the fetch
+// has found.
 func (v *conversion) addBatches(buf []byte) (rest []byte, err error) {
 	for !v.full {
 		var b record.Batch
-		if b, buf, err = record.Next(buf); b == nil {
-			return buf, err
+		if b, rest, err = record.Next(buf); b == nil {
+			return rest, err
 		}
 		limit := v.space
 		if len(v.Bytes) > 0 {
 			limit = min(limit, v.found)
 		}
-		v.read += len(b)
 		all, err := v.Add(b, limit)
 		if err != nil {
-			return nil, err
+			return buf, err
 		}
+		buf, v.read = rest, v.read+len(b)
 		v.next, v.full = b.NextOffset(), !all || len(v.Bytes) > 0 && v.read >= v.space
 	}
 	return nil, nil

@@ -246,7 +246,7 @@ func TestOldFetchFitsIntoItsShare(t *testing.T) {
 
 type converterFunc func(work func())
 
-func (f converterFunc) Convert(_ admission.Class, work func()) { f(work) }
+func (f converterFunc) Convert(_ admission.Class, _ rpc.RecordSize, work func()) { f(work) }
 
 func TestOldFetchFromDisk(t *testing.T) {
 	w, _, _ := newGroups(t)

@@ -76,6 +76,9 @@ type Broker struct {
 	MemoryShortage func() (admission.MemoryShortage, bool)
 	// ConversionShortage is the same for the memory of conversions for old consumers.
 	ConversionShortage func() (admission.MemoryShortage, bool)
+	// A conversion for an old client may unpack UsualUnpacked bytes at once, or MaxUnpacked in the
+	// turn for large ones. 0 leaves the limit to package record.
+	UsualUnpacked, MaxUnpacked int
 	// RemoteTimeouts may be nil without tiered storage.
 	RemoteTimeouts *RemoteTimeouts
 

@@ -296,6 +296,8 @@ func (n *Node) brokerAPI() *api.Broker {
 		Gates:                n.gates,
 		MemoryShortage:       n.memoryShortage,
 		ConversionShortage:   n.conversionShortage,
+		UsualUnpacked:        n.budgets().UsualUnpacked,
+		MaxUnpacked:          n.budgets().MaxUnpacked,
 		Clients:              n.clients,
 		OutOfFiles:           n.dirs.outOfFiles,
 		RemoteTimeouts:       &b.tiers.timeouts,

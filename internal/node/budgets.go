@@ -45,6 +45,7 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 	list = append(list,
 		Budget{Name: "converted responses", Bytes: server.ConversionBytes(b.Requests)},
 		Budget{Name: "conversions", Count: b.Conversions},
+		Budget{Name: "largest conversion, unpacked", Bytes: int64(b.MaxUnpacked)},
 		Budget{Name: "cleaners", Count: cleanerOptions(m, c).Threads},
 		Budget{Name: "fetchers for each leader, with three brokers", Count: fetchersAmong(m, c, brokers) * len(c.LogDirs)})
 	if !c.RemoteLogStorageSystemEnable() {

@@ -2,6 +2,7 @@ package record
 
 import (
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 
 	"github.com/highwater/highwater/internal/codec"
@@ -18,6 +19,9 @@ type DownConverter struct {
 	// From is the offset that the consumer has asked for. Earlier records are only kept if they
 	// share a wrapper with a later one.
 	From kafka.Offset
+	// MaxUnpacked limits the size of a compressed record, or of a compressed set of messages. Above
+	// it, the error is TooLargeToConvert. 0 leaves only the fixed limit of 128 MiB.
+	MaxUnpacked int
 
 	Bytes   []byte // the messages so far
 	Records int    // how many of them were converted
@@ -39,8 +43,18 @@ const maxWrapped = 1 << 20
 
 // Add appends the messages of a complete batch for as long as Bytes stays within limit, and reports
 // whether all did. The very first message may exceed the limit. After false or an error, Bytes
-// is still valid, but no further batch may be added.
+// is still valid, but no further batch may be added. The exception is TooLargeToConvert: then the
+// call has changed nothing, and may be repeated with a larger MaxUnpacked.
 func (d *DownConverter) Add(b Batch, limit int) (all bool, err error) {
+	size, records := len(d.Bytes), d.Records
+	all, err = d.add(b, limit)
+	if _, tooLarge := errors.AsType[TooLargeToConvert](err); tooLarge {
+		d.Bytes, d.Records, d.wrapper = d.Bytes[:size], records, wrapper{set: d.wrapper.set[:0]}
+	}
+	return all, err
+}
+
+func (d *DownConverter) add(b Batch, limit int) (all bool, err error) {
 	// The messages get new checksums, which would hide damage from the consumer.
 	if err := b.Check(); err != nil {
 		return false, err
@@ -53,7 +67,7 @@ func (d *DownConverter) Add(b Batch, limit int) (all bool, err error) {
 	case b.Magic() <= d.Magic:
 		return d.keep(append(d.Bytes, b...), 0, limit), nil
 	}
-	r := NewReader(b)
+	r := newConversionReader(b, d.MaxUnpacked)
 	defer r.Close()
 	r.Limit(maxRebuild)
 	var attributes byte

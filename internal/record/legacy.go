@@ -103,7 +103,12 @@ func (r *Reader) openLegacy(b Batch) {
 	defer d.Close()
 	set := r.buffer[:0]
 	for err == nil {
-		if set, err = d.More(set); len(set) > maxLegacySet {
+		set, err = d.More(set)
+		if r.exceedsUnpacked(len(set)) {
+			r.fail(TooLargeToConvert{r.maxUnpacked})
+			return
+		}
+		if len(set) > maxLegacySet {
 			err = codec.ErrTooLarge
 		}
 	}

@@ -2,6 +2,7 @@ package record
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"sync"
@@ -71,6 +72,7 @@ type Reader struct {
 	baseSequence  int32
 	left          int32
 	limit         int // maximum size of a record; 0 means no limit
+	maxUnpacked   int // of a record or a set of messages that is converted; 0 means no limit
 	logAppendTime bool
 	legacy        bool
 	empty         bool  // no records; as in Kafka, data after the header is ignored
@@ -88,14 +90,31 @@ const keepBuffer = 2 << 20
 
 // NewReader returns a pooled Reader for the records of a complete batch, without verifying its CRC.
 // Errors are returned by Err.
-func NewReader(b Batch) *Reader {
+func NewReader(b Batch) *Reader { return newConversionReader(b, 0) }
+
+// newConversionReader returns a Reader that fails with TooLargeToConvert rather than unpack more
+// than maxUnpacked bytes at once. 0 means no such limit.
+func newConversionReader(b Batch, maxUnpacked int) *Reader {
 	r := recordReaders.Get().(*Reader)
-	r.open(b)
+	r.open(b, maxUnpacked)
 	return r
 }
 
-func (r *Reader) open(b Batch) {
-	*r = Reader{buffer: r.buffer}
+// TooLargeToConvert is the error for a record, or a set of messages, that exceeds the memory for a
+// conversion from or to magic 0 or 1. It unwraps to MESSAGE_TOO_LARGE.
+type TooLargeToConvert struct{ Limit int }
+
+func (e TooLargeToConvert) Error() string {
+	return fmt.Sprintf("the broker's memory is too small to convert more than %d bytes at once", e.Limit)
+}
+
+// Unwrap returns the error for the client.
+func (TooLargeToConvert) Unwrap() error { return kerr.MessageTooLarge }
+
+func (r *Reader) exceedsUnpacked(size int) bool { return r.maxUnpacked > 0 && size > r.maxUnpacked }
+
+func (r *Reader) open(b Batch, maxUnpacked int) {
+	*r = Reader{buffer: r.buffer, maxUnpacked: maxUnpacked}
 	if b.Magic() < 2 {
 		r.openLegacy(b)
 		return
@@ -141,8 +160,12 @@ func (r *Reader) Next() bool {
 	var raw rawRecord
 	for {
 		n := parseRecord(r.window, &raw)
-		if r.limit > 0 {
-			if length, _ := readVarint(r.window, 0); int(length) > r.limit {
+		if r.limit > 0 || r.maxUnpacked > 0 {
+			length, _ := readVarint(r.window, 0)
+			if r.data != nil && r.exceedsUnpacked(int(length)) {
+				return r.fail(TooLargeToConvert{r.maxUnpacked})
+			}
+			if r.limit > 0 && int(length) > r.limit {
 				return r.fail(recordTooLarge(int(length), r.limit))
 			}
 		}

@@ -22,6 +22,9 @@ func (v *Validated) rebuild(o *Options, target codec.Type) error {
 	if first.HasProducerID() && first.ProducerEpoch() == kafka.NoProducerEpoch {
 		return kerr.InvalidRecord.With("Invalid negative producer epoch in record batch with producerId %d in topic partition %s", first.ProducerID(), o.Partition)
 	}
+	if first.Magic() < 2 && o.MaxUnpacked > 0 && len(v.Bytes) > o.MaxUnpacked {
+		return TooLargeToConvert{o.MaxUnpacked}
+	}
 	options := DefaultBatchOptions(0)
 	options.Codec, options.Level = target, o.Level
 	options.ProducerID, options.ProducerEpoch, options.BaseSequence = first.ProducerID(), first.ProducerEpoch(), first.BaseSequence()
@@ -63,10 +66,10 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 	c.init(batch, o)
 	c.inOrder = false              // the records get new offsets
 	negative := int64(NoTimestamp) // the first timestamp that Kafka's builder would reject
-	r := NewReader(batch)
+	r := newConversionReader(batch, o.MaxUnpacked)
 	defer r.Close()
-	if batch.Magic() >= 2 {
-		r.limit = min(c.maxBody, maxRebuild)
+	if batch.Magic() >= 2 { // it is only compressed again, which is no conversion
+		r.limit, r.maxUnpacked = min(c.maxBody, maxRebuild), 0
 	}
 	for r.Next() {
 		rec := &r.rec

@@ -31,7 +31,10 @@ type Budgets struct {
 	RemoteResponses int64
 
 	Conversions int // for old consumers, and again for old producers
-	Decoders    int // of compressed remote chunks, and as many encoders
+	// Each conversion may unpack UsualUnpacked bytes at once. One of them may unpack MaxUnpacked.
+	UsualUnpacked, MaxUnpacked int
+
+	Decoders int // of compressed remote chunks, and as many encoders
 }
 
 // The fractions are guesses that let 64 cores with 128 GiB move 2 GB/s. They leave most of the
@@ -42,26 +45,39 @@ const (
 	cachePart        = 128
 	largestCachePart = 16 // for reader threads
 	responsesPart    = 128
-	perConversion    = 4 << 30 // of the machine's memory
-	perDecoder       = 1 << 30
+	perDecoder       = 1 << 30 // of the machine's memory
+)
+
+// A conversion was measured to take about nine times what it unpacks, with its copies and their
+// garbage. So these fractions, for consumers and again for producers, are a fifth of the memory.
+const (
+	usualUnpackedPart = 256 // for all turns together
+	maxUnpackedPart   = 128
+
+	leastUsualUnpacked = 2 << 20 // twice the clients' default for a batch
+	leastMaxUnpacked   = 4 << 20
+	mostUnpacked       = 128 << 20 // package record unpacks no more
 )
 
 // These amounts fit into a container of 512 MiB together.
 const (
-	leastUploads     = 100 << 20 // four parts of the default size
-	leastResponses   = 24 << 20  // three of the largest
-	usualConversions = 8         // Kafka's default for num.io.threads
-	usualDecoders    = 4
+	leastUploads   = 100 << 20 // four parts of the default size
+	leastResponses = 24 << 20  // three of the largest
+	usualDecoders  = 4
 )
 
 // Of returns the budgets of a node.
 func Of(m Machine, c *config.Broker) Budgets {
+	allTurns := max(m.Memory/usualUnpackedPart, leastUsualUnpacked)
+	conversions := min(int64(max(m.Cores/2, 1)), allTurns/leastUsualUnpacked)
 	return Budgets{
 		Requests:        requests(m, c),
 		Uploads:         max(m.Memory/uploadsPart, leastUploads),
 		RemoteCache:     remoteCache(m, c),
 		RemoteResponses: max(m.Memory/responsesPart, leastResponses),
-		Conversions:     min(max(m.Cores/2, 1), max(int(m.Memory/perConversion), usualConversions)),
+		Conversions:     int(conversions),
+		UsualUnpacked:   int(min(allTurns/conversions, mostUnpacked)),
+		MaxUnpacked:     int(min(max(m.Memory/maxUnpackedPart, leastMaxUnpacked), mostUnpacked)),
 		Decoders:        min(max(m.Cores, 1), max(int(m.Memory/perDecoder), usualDecoders)),
 	}
 }

@@ -36,7 +36,7 @@ func TestBudgets(t *testing.T) {
 	}
 	f(0, 1, "", "256 100 96 24 1 1")
 	f(256<<20, 2, "", "32 100 96 24 1 2")
-	f(512<<20, 64, copiers+"1000"+readers+"1000", "64 100 96 24 8 4")
+	f(512<<20, 64, copiers+"1000"+readers+"1000", "64 100 96 24 1 4")
 	f(1<<30, 2, "", "128 100 96 24 1 2")
 	f(8<<30, 4, "", "256 512 96 64 2 4")
 	f(128<<30, 64, "", "4096 8192 1024 1024 32 64")
@@ -45,6 +45,23 @@ func TestBudgets(t *testing.T) {
 	f(128<<30, 64, "queued.max.request.bytes=209715200"+readers+"400"+cacheSize+"67108864", "200 8192 64 1024 32 64")
 	f(512<<20, 2, "queued.max.request.bytes=-1"+cacheSize+"1073741824", "-1 100 1024 24 1 2")
 	f(128<<30, 64, cacheSize+"-1", "4096 8192 1024 1024 32 64")
+}
+
+func TestConversionsFollowTheMemory(t *testing.T) {
+	// want has the turns, the MiB that each may unpack, and the MiB for the largest.
+	f := func(memory int64, cores int, want string) {
+		t.Helper()
+		b := Of(Machine{memory, cores}, broker(t, ""))
+		if got := fmt.Sprint(b.Conversions, b.UsualUnpacked>>20, b.MaxUnpacked>>20); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(0, 16, "1 2 4")
+	f(512<<20, 64, "1 2 4")
+	f(2<<30, 2, "1 8 16")
+	f(2<<30, 64, "4 2 16")
+	f(128<<30, 2, "1 128 128")
+	f(128<<30, 64, "32 16 128")
 }
 
 var usualUpload = Upload{Buffers: 9 << 20, Part: 25 << 20}

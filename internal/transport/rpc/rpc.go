@@ -97,20 +97,29 @@ func (r *Request) TakeReportTurn() admission.Turn {
 
 // Converter limits the processors that convert records for old clients.
 type Converter interface {
-	Convert(class admission.Class, work func())
+	Convert(class admission.Class, size RecordSize, work func())
 }
+
+// RecordSize says how much memory a step of a conversion may need.
+type RecordSize int8
+
+// Only one step with LargeRecords runs at a time for each class.
+const (
+	UsualRecords RecordSize = iota
+	LargeRecords
+)
 
 // Convert waits for a turn, and runs one step of a conversion. The step must only compute. The
 // class is Client for a producer, and Background for a consumer. The wait doesn't count as work.
-func (r *Request) Convert(class admission.Class, work func()) {
+func (r *Request) Convert(class admission.Class, size RecordSize, work func()) {
 	switch converter := r.Conn.Converter; {
 	case converter == nil:
 		work()
 	case r.TimeQuota == nil:
-		converter.Convert(class, work)
+		converter.Convert(class, size, work)
 	default:
 		asked := r.TimeQuota.Now()
-		converter.Convert(class, func() {
+		converter.Convert(class, size, func() {
 			r.Uncharged = r.Uncharged.Add(r.TimeQuota.Now().Sub(asked))
 			work()
 		})

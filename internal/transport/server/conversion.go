@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // defaultConversionBytes is the budget if Config.QueuedBytes sets no limit. It is a quarter of a
@@ -43,13 +44,21 @@ type conversions struct {
 	unsent atomic.Int64 // bytes of responses, also of those that are still being converted
 	// A consumer keeps its turn while it waits behind all other work for a processor. So producers,
 	// whose requests hold memory, have turns of their own.
-	consumers, producers *admission.Gate
+	consumers, producers conversionGates
+}
+
+// conversionGates has the turns of one kind of client. Large records take a turn at both gates.
+// They wait at large first, so that the waiters keep no turn from the usual ones.
+type conversionGates struct{ all, large *admission.Gate }
+
+func newConversionGates(turns int) conversionGates {
+	return conversionGates{all: admission.NewGate(turns, time.Now), large: admission.NewGate(1, time.Now)}
 }
 
 func (s *Server) newConversions() conversions {
 	bytes, turns := ConversionBytes(s.cfg.QueuedBytes), max(s.cfg.Conversions, 1)
 	return conversions{budget: s.newBudget("conversions", bytes), limit: bytes,
-		consumers: admission.NewGate(turns, time.Now), producers: admission.NewGate(turns, time.Now)}
+		consumers: newConversionGates(turns), producers: newConversionGates(turns)}
 }
 
 // conversionShare is what a connection has taken from the budget for conversions.
@@ -116,16 +125,17 @@ func (c *conn) releaseConversion() {
 // converter implements rpc.Converter.
 type converter conn
 
-func (v *converter) Convert(class admission.Class, work func()) {
-	turn := (*conn)(v).takeConversionTurn(class)
+func (v *converter) Convert(class admission.Class, size rpc.RecordSize, work func()) {
+	c := (*conn)(v)
+	gates := c.s.conversions.producers
+	if class == admission.Background {
+		gates = c.s.conversions.consumers
+	}
+	if size == rpc.LargeRecords {
+		large := c.takeTurnAt(gates.large, class)
+		defer large.Leave()
+	}
+	turn := c.takeTurnAt(gates.all, class)
 	defer turn.Leave()
 	work()
-}
-
-func (c *conn) takeConversionTurn(class admission.Class) admission.Turn {
-	gate := c.s.conversions.producers
-	if class == admission.Background {
-		gate = c.s.conversions.consumers
-	}
-	return c.takeTurnAt(gate, class)
 }

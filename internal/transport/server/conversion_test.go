@@ -14,7 +14,7 @@ import (
 func converting(h rpc.Handler) rpc.Handler {
 	return func(*rpc.Request) *rpc.Pending {
 		p := &rpc.Pending{ConversionBytes: 512 << 10, Finish: func(r *rpc.Request, _ bool) {
-			r.Convert(admission.Background, func() { h(r) })
+			r.Convert(admission.Background, rpc.UsualRecords, func() { h(r) })
 		}}
 		p.Complete()
 		return p
@@ -92,7 +92,7 @@ func TestConversionsTakeTurns(t *testing.T) {
 		converted.Store(true)
 		return nil
 	})})
-	gate := w.conversions.consumers
+	gate := w.conversions.consumers.all
 	gate.SetLimit(0)
 	defer gate.SetLimit(1)
 	consumer, producer := w.dial(), w.dial()
@@ -110,10 +110,10 @@ func TestConversionsTakeTurns(t *testing.T) {
 func TestOldProducersPassOldConsumers(t *testing.T) {
 	var converted atomic.Bool
 	w := start(t, Config{}, map[int16]rpc.Handler{zeroKey: func(r *rpc.Request) *rpc.Pending {
-		r.Convert(admission.Client, func() { converted.Store(true) })
+		r.Convert(admission.Client, rpc.UsualRecords, func() { converted.Store(true) })
 		return nil
 	}})
-	gate := w.conversions.consumers
+	gate := w.conversions.consumers.all
 	gate.SetLimit(0)
 	defer gate.SetLimit(1)
 	w.dial().send(sized(zeroKey, 100))
@@ -121,4 +121,30 @@ func TestOldProducersPassOldConsumers(t *testing.T) {
 	if !converted.Load() {
 		t.Error("the producer waits for the consumers' turns")
 	}
+}
+
+func TestLargeRecordsAreConvertedOneAtATime(t *testing.T) {
+	var begun atomic.Int64
+	end := make(chan struct{})
+	w := start(t, Config{Conversions: 2}, map[int16]rpc.Handler{
+		waitKey: func(r *rpc.Request) *rpc.Pending {
+			r.Convert(admission.Client, rpc.LargeRecords, func() { begun.Add(1); <-end })
+			return nil
+		},
+		zeroKey: func(r *rpc.Request) *rpc.Pending {
+			r.Convert(admission.Client, rpc.UsualRecords, func() {})
+			return nil
+		},
+	})
+	defer close(end)
+	w.dial().send(sized(waitKey, 0))
+	wait.Equal(t, 1, begun.Load)
+	w.dial().send(sized(waitKey, 0))
+	wait.Until(t, "the second has come", func() bool { return w.conversions.producers.large.Waiting() == 1 || begun.Load() == 2 })
+	if begun.Load() != 1 {
+		t.Fatal("two large conversions run at a time")
+	}
+	usual := w.dial()
+	usual.send(sized(zeroKey, 100))
+	usual.expect(1, "")
 }
