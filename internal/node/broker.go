@@ -194,7 +194,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 		},
 		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
 		SkipUploaded:   func() bool { return n.Config().FollowerFetchLastTieredOffsetEnable() },
-		Fetchers:       fetcherCount(n.machine, c, n.Image()),
+		Fetchers:       fetchersAmong(n.machine, c, countBrokers(n.Image())),
 		MaxWait:        c.ReplicaFetchWaitMax(),
 		MinBytes:       int32(c.ReplicaFetchMinBytes()),
 		MaxBytes:       int32(c.ReplicaFetchResponseMaxBytes()),

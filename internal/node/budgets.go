@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime"
 	"runtime/debug"
+	"slices"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/storeconf"
@@ -48,10 +49,11 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 		Budget{Name: "largest conversion, unpacked", Bytes: int64(b.MaxUnpacked)},
 		Budget{Name: "cleaners", Count: cleanerOptions(m, c).Threads},
 		Budget{Name: "fetchers for each leader, with three brokers", Count: fetchersAmong(m, c, brokers) * len(c.LogDirs)})
-	if !c.RemoteLogStorageSystemEnable() {
-		return list, nil
-	}
 	upload, threads := storeconf.UploadMemory(c), c.RemoteLogManagerCopierThreadPoolSize()
+	shortfalls := b.Shortfalls(c, upload, brokers)
+	if !c.RemoteLogStorageSystemEnable() {
+		return list, shortfalls
+	}
 	if upload.Buffers > 0 {
 		list = append(list, Budget{Name: "buffers and parts of uploads", Bytes: b.UploadBytes()})
 	}
@@ -63,8 +65,19 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 		Budget{Name: "remote cache", Bytes: b.RemoteCache},
 		Budget{Name: "remote responses", Bytes: b.RemoteResponses},
 		Budget{Name: "decompressions of remote chunks", Count: b.Decoders},
-	), b.Shortfalls(c, upload)
+	), shortfalls
 }
 
 // budgets returns the budgets for the effective configuration.
 func (s *shared) budgets() budget.Budgets { return budget.Of(s.machine, s.Config()) }
+
+// warnOfShortfalls warns once of each key for threads that the memory can't serve.
+func (n *Node) warnOfShortfalls(c *config.Broker, brokers int) {
+	shortfalls := budget.Of(n.machine, c).Shortfalls(c, storeconf.UploadMemory(c), brokers)
+	for _, s := range shortfalls {
+		if !slices.Contains(n.shortfalls, s) {
+			n.log.Warn("the memory allows fewer threads than a key asks for", "key", s.Key, "value", s.Threads, "allowed", s.Allowed, "fix", s.Fix)
+		}
+	}
+	n.shortfalls, n.shortfallsAmong = shortfalls, brokers
+}

@@ -15,7 +15,7 @@ func TestFetchersAreDividedAmongDirectories(t *testing.T) {
 		must.Succeed(t, err)
 		c, err := config.NewBroker(p)
 		must.Succeed(t, err)
-		if got := fetchersAmong(budget.Machine{Cores: 16}, c, 3); got != want {
+		if got := fetchersAmong(budget.Machine{Memory: 1 << 30, Cores: 16}, c, 3); got != want {
 			t.Errorf("each directory has %d fetchers, want %d", got, want)
 		}
 	}
@@ -23,4 +23,7 @@ func TestFetchersAreDividedAmongDirectories(t *testing.T) {
 	f("num.replica.fetchers=8", 8)
 	f("num.replica.fetchers=8\nlog.dirs=/a,/b,/c", 3)
 	f("num.replica.fetchers=1\nlog.dirs=/a,/b,/c", 1)
+	f("num.replica.fetchers=2147483647", 12)
+	f("num.replica.fetchers=128\nlog.dirs=/a,/b,/c", 4)
+	f("replica.fetch.response.max.bytes=104857600", 1)
 }

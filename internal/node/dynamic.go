@@ -96,29 +96,36 @@ func (n *Node) configureWorkers(u *update) {
 	if u.reconfigured() {
 		b.disks.SetRecoveryThreads(c.NumRecoveryThreadsPerDataDir())
 		b.disks.SetCleaner(cleanerOptions(n.machine, c))
-		b.tiers.configure(c, n.budgets())
+		b.tiers.configure(n.budgets())
 	}
-	n.broker.fetchers.SetFetchers(fetcherCount(n.machine, c, u.image))
+	brokers := countBrokers(u.image)
+	b.fetchers.SetFetchers(fetchersAmong(n.machine, c, brokers))
+	if u.reconfigured() || brokers != n.shortfallsAmong {
+		n.warnOfShortfalls(c, brokers)
+	}
 }
 
-// fetcherCount returns the number of fetchers for each leader and log directory. Fenced brokers
-// count too, so that a failover doesn't also change the fetchers of all other partitions.
-func fetcherCount(m budget.Machine, c *config.Broker, image *metadata.Image) int {
+// countBrokers counts fenced brokers too, so that a failover doesn't also change the fetchers of
+// all other partitions.
+func countBrokers(image *metadata.Image) int {
 	brokers := 0
 	for range image.Brokers() {
 		brokers++
 	}
-	return fetchersAmong(m, c, brokers)
+	return brokers
 }
 
-// fetchersAmong divides num.replica.fetchers among the directories, so that a leader has about as
+// fetchersAmong returns the number of fetchers for each leader and log directory.
+//
+// It divides num.replica.fetchers among the directories, so that a leader has about as
 // many connections and fetch sessions as with Kafka's followers. It rounds up, because a directory
 // that shared a fetcher could hold up another.
 func fetchersAmong(m budget.Machine, c *config.Broker, brokers int) int {
+	wanted := fetchloop.DefaultFetchers(m.Cores, brokers, len(c.LogDirs))
 	if c.FixesFetchers() {
-		return (c.NumReplicaFetchers()-1)/max(len(c.LogDirs), 1) + 1
+		wanted = (c.NumReplicaFetchers()-1)/max(len(c.LogDirs), 1) + 1
 	}
-	return fetchloop.DefaultFetchers(m.Cores, brokers, len(c.LogDirs))
+	return min(wanted, budget.Of(m, c).FetchersAmong(c, brokers))
 }
 
 // serveListeners starts to accept clients on the listeners in the configuration file, as modified

@@ -99,8 +99,10 @@ type Node struct {
 
 	applyMu sync.Mutex // held while an image is applied
 	// appliers holds the stages whose parts exist. Once the loader runs, it is guarded by applyMu.
-	appliers      [numStages]func(*update)
-	loggedNotices map[string]bool // guarded by applyMu
+	appliers        [numStages]func(*update)
+	loggedNotices   map[string]bool    // guarded by applyMu
+	shortfalls      []budget.Shortfall // that were last found; guarded by applyMu
+	shortfallsAmong int                // the number of brokers at that time
 
 	failed   chan error
 	abort    context.CancelCauseFunc // cancels life

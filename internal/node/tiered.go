@@ -38,8 +38,6 @@ type tiers struct {
 	timeouts api.RemoteTimeouts
 	log      *slog.Logger
 	warned   atomic.Bool
-	// shortfalls are those that configure has last found.
-	shortfalls []budget.Shortfall
 }
 
 // tierOptions reads the settings of tiered storage. It contacts nobody. store replaces the
@@ -82,23 +80,16 @@ func (t *tiers) create(n *Node) error {
 	o.Cache.MemoryBytes, o.ResponseBytes = budgets.RemoteCache, budgets.RemoteResponses
 	t.loop = tieredloop.New(o)
 	t.manager, t.store = t.loop.Manager, o.Store
-	t.configure(n.Config(), budgets)
+	t.configure(budgets)
 	return nil
 }
 
-// configure follows the keys for threads, and warns once of each that the memory can't serve.
-func (t *tiers) configure(c *config.Broker, b budget.Budgets) {
+// configure follows the key for reader threads.
+func (t *tiers) configure(b budget.Budgets) {
 	if t.manager == nil {
 		return
 	}
 	t.manager.SetCacheMemory(b.RemoteCache)
-	shortfalls := b.Shortfalls(c, storeconf.UploadMemory(c))
-	for _, s := range shortfalls {
-		if !slices.Contains(t.shortfalls, s) {
-			t.log.Warn("the memory allows fewer threads than a key asks for", "key", s.Key, "value", s.Threads, "allowed", s.Allowed, "fix", s.Fix)
-		}
-	}
-	t.shortfalls = shortfalls
 }
 
 // runsRelease040 goes by two features that came with that release and with the next.

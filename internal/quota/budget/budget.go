@@ -29,6 +29,7 @@ type Budgets struct {
 	Uploads         int64 // for parts that are compressed, encrypted or paced
 	RemoteCache     int64
 	RemoteResponses int64
+	Fetchers        int64 // for the responses that a follower receives
 
 	Conversions int // for old consumers, and again for old producers
 	// Each conversion may unpack UsualUnpacked bytes at once. One of them may unpack MaxUnpacked.
@@ -45,6 +46,7 @@ const (
 	cachePart        = 128
 	largestCachePart = 16 // for reader threads
 	responsesPart    = 128
+	fetchersPart     = 4       // only used up by a follower that lags with many fetchers
 	perDecoder       = 1 << 30 // of the machine's memory
 )
 
@@ -63,6 +65,7 @@ const (
 const (
 	leastUploads   = 100 << 20 // four parts of the default size
 	leastResponses = 24 << 20  // three of the largest
+	leastFetchers  = 128 << 20
 	usualDecoders  = 4
 )
 
@@ -75,6 +78,7 @@ func Of(m Machine, c *config.Broker) Budgets {
 		Uploads:         max(m.Memory/uploadsPart, leastUploads),
 		RemoteCache:     remoteCache(m, c),
 		RemoteResponses: max(m.Memory/responsesPart, leastResponses),
+		Fetchers:        max(m.Memory/fetchersPart, leastFetchers),
 		Conversions:     int(conversions),
 		UsualUnpacked:   int(min(allTurns/conversions, mostUnpacked)),
 		MaxUnpacked:     int(min(max(m.Memory/maxUnpackedPart, leastMaxUnpacked), mostUnpacked)),
@@ -140,6 +144,15 @@ func (b Budgets) LargeUploads(u Upload) int {
 	return min(b.Copiers(u), b.UploadsOf(u.Part))
 }
 
+// FetchersAmong returns how many fetchers the memory allows for each leader and log directory, in a
+// cluster with this many brokers. One always is allowed, so that a directory holds up no other.
+func (b Budgets) FetchersAmong(c *config.Broker, brokers int) int {
+	const leastResponse = 1 << 20 // a response always has one batch
+	response := max(int64(c.ReplicaFetchResponseMaxBytes()), leastResponse)
+	sources := int64(max(brokers-1, 1) * max(len(c.LogDirs), 1))
+	return int(max(b.Fetchers/response/sources, 1))
+}
+
 // Shortfall is a key for threads that the memory can't serve in full.
 type Shortfall struct {
 	Key              string
@@ -152,14 +165,19 @@ func (s Shortfall) String() string {
 }
 
 // Shortfalls returns the keys that are set, and ask for more than the budgets allow.
-func (b Budgets) Shortfalls(c *config.Broker, u Upload) (found []Shortfall) {
-	if !c.IsBroker || !c.RemoteLogStorageSystemEnable() {
+func (b Budgets) Shortfalls(c *config.Broker, u Upload, brokers int) (found []Shortfall) {
+	if !c.IsBroker {
 		return nil
 	}
 	check := func(key string, threads, allowed int, fix string) {
 		if c.Sets(key) && threads > allowed {
 			found = append(found, Shortfall{key, threads, allowed, fix})
 		}
+	}
+	check("num.replica.fetchers", c.NumReplicaFetchers(), b.FetchersAmong(c, brokers)*max(len(c.LogDirs), 1),
+		"Give the broker more memory, or lower replica.fetch.response.max.bytes.")
+	if !c.RemoteLogStorageSystemEnable() {
+		return found
 	}
 	size := "chunk.size"
 	if u.Part > u.Buffers {

@@ -11,6 +11,7 @@ import (
 
 const (
 	copiers   = " remote.log.manager.copier.thread.pool.size="
+	fetchers  = " num.replica.fetchers="
 	readers   = " remote.log.reader.threads="
 	cacheSize = " rsm.config.fetch.chunk.cache.class=io.aiven.kafka.tieredstorage.fetch.cache.MemoryChunkCache rsm.config.fetch.chunk.cache.size="
 )
@@ -86,7 +87,7 @@ func TestShortfalls(t *testing.T) {
 	f := func(memory int64, lines string, u Upload, want string) {
 		t.Helper()
 		c, got := broker(t, lines), ""
-		for _, s := range Of(Machine{memory, 2}, c).Shortfalls(c, u) {
+		for _, s := range Of(Machine{memory, 2}, c).Shortfalls(c, u, 3) {
 			got += fmt.Sprint(" ", s.Key, "=", s.Allowed)
 		}
 		if got != want {
@@ -102,5 +103,10 @@ func TestShortfalls(t *testing.T) {
 	f(8<<30, copiers+"16"+readers+"128", usualUpload, "")
 	f(8<<30, readers+"129", Upload{}, readers+"128")
 	f(8<<30, readers+"20"+cacheSize+"67108864", Upload{}, readers+"16")
+	f(512<<20, fetchers+"6", Upload{}, "")
+	f(512<<20, fetchers+"128 remote.log.storage.system.enable=false", Upload{}, fetchers+"6")
+	f(512<<20, fetchers+"128 log.dirs=/a,/b,/c,/d", Upload{}, fetchers+"4")
+	f(512<<20, fetchers+"64 replica.fetch.response.max.bytes=0", Upload{}, "")
+	f(16<<30, fetchers+"128", Upload{}, "")
 	f(512<<20, readers+"129 remote.log.storage.system.enable=false", Upload{}, "")
 }
