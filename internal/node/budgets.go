@@ -19,9 +19,9 @@ func ThisMachine() budget.Machine {
 	const leastCores = 2 // Go also gives a smaller quota that many
 	all := runtime.GOMAXPROCS(0)
 	return budget.Machine{
-		Memory: min(machine.Memory(), debug.SetMemoryLimit(-1)),
+		Memory: machine.Memory(),
 		Cores:  min(all, max(int(math.Ceil(machine.CPUs(all))), leastCores)),
-	}
+	}.Within(debug.SetMemoryLimit(-1))
 }
 
 // Budget is one limit of a node, for `config check`. Either Bytes or Count is set, unless there is
@@ -39,29 +39,39 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 		{Name: "requests", Bytes: max(b.Requests, 0)},
 		{Name: "TLS handshakes", Count: admission.HandshakesFor(m.Cores)},
 	}
+	if c.IsController {
+		list = append(list, Budget{Name: "requests to the controller's listeners", Bytes: max(b.Requests, 0)})
+	}
 	if !c.IsBroker {
 		return list, nil
 	}
 	const brokers = 3
 	list = append(list,
+		Budget{Name: "requests of other brokers", Bytes: max(b.Requests/4, 0)},
 		Budget{Name: "converted responses", Bytes: server.ConversionBytes(b.Requests)},
 		Budget{Name: "conversions", Count: b.Conversions},
 		Budget{Name: "largest conversion, unpacked", Bytes: int64(b.MaxUnpacked)},
-		Budget{Name: "cleaners", Count: cleanerOptions(m, c).Threads},
+		Budget{Name: "cleaners", Count: max(cleanerOptions(m, c).Threads, 1)},
+		Budget{Name: "memory of the cleaners", Bytes: c.LogCleanerDedupeBufferSize()},
+		Budget{Name: "responses to fetchers", Bytes: b.Fetchers},
 		Budget{Name: "fetchers for each leader, with three brokers", Count: fetchersAmong(m, c, brokers) * len(c.LogDirs)})
+	if slots := c.MaxIncrementalFetchSessionCacheSlots(); slots > 0 {
+		list = append(list, Budget{Name: "fetch sessions of consumers", Count: slots})
+	}
 	upload, threads := storeconf.UploadMemory(c), c.RemoteLogManagerCopierThreadPoolSize()
 	shortfalls := b.Shortfalls(c, upload, brokers)
 	if !c.RemoteLogStorageSystemEnable() {
 		return list, shortfalls
 	}
 	if upload.Buffers > 0 {
-		list = append(list, Budget{Name: "buffers and parts of uploads", Bytes: b.UploadBytes()})
+		list = append(list, Budget{Name: "buffers and parts of uploads", Bytes: max(b.UploadBytes(), upload.Buffers+upload.Part)})
 	}
 	if upload.Part > 0 {
 		list = append(list, Budget{Name: "parts of uploads", Count: min(threads, b.LargeUploads(upload))})
 	}
 	return append(list,
 		Budget{Name: "uploads", Count: min(threads, b.Copiers(upload))},
+		Budget{Name: "downloads under way", Bytes: b.Downloads(c)},
 		Budget{Name: "remote cache", Bytes: b.RemoteCache},
 		Budget{Name: "remote responses", Bytes: b.RemoteResponses},
 		Budget{Name: "decompressions of remote chunks", Count: b.Decoders},

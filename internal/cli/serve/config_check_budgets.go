@@ -25,6 +25,16 @@ func checkBudgets(r *config.Report) *budgets {
 	for _, s := range shortfalls {
 		r.Add(config.Finding{Level: config.LevelAdvice, Key: s.Key, Text: s.String(), Fix: s.Fix})
 	}
+	for _, e := range budget.Excesses(m, r.Broker()) {
+		r.Add(config.Finding{Level: config.LevelAdvice, Key: e.Key,
+			Text: fmt.Sprintf("%s is %s, but this machine has only %s of memory. Under load, the node can be killed.", e.Key, mebibytes(e.Bytes), mebibytes(m.Memory)),
+			Fix:  "Lower it, or give the node more memory."})
+	}
+	if m.Memory == budget.LeastMemory {
+		r.Add(config.Finding{Level: config.LevelAdvice, Key: "GOMEMLIMIT",
+			Text: "GOMEMLIMIT or the container allows at most " + mebibytes(m.Memory) + " of memory, which is too little for a node.",
+			Fix:  "Raise that limit. GOMEMLIMIT counts bytes, unless it has a unit, as in 400MiB."})
+	}
 	return &budgets{m, limits}
 }
 

@@ -22,6 +22,16 @@ type Machine struct {
 	Cores  int   `json:"cores"`
 }
 
+// LeastMemory is the least that GOMEMLIMIT can make of a machine. A lower value is a mistake, such
+// as a missing unit, and would round budgets down to 0, which means no limit.
+const LeastMemory = 32 << 20
+
+// Within returns the machine as a process with this GOMEMLIMIT may use it.
+func (m Machine) Within(goMemoryLimit int64) Machine {
+	m.Memory = min(m.Memory, max(goMemoryLimit, LeastMemory))
+	return m
+}
+
 // Budgets has the bytes of memory for each kind of work, and the turns for work that needs a core
 // and much memory.
 type Budgets struct {
@@ -119,6 +129,11 @@ type Upload struct {
 	Part    int64 // while it fills and sends a part; uploads take turns with those
 }
 
+// Downloads returns the bytes of remote records that may be on their way.
+func (b Budgets) Downloads(c *config.Broker) int64 {
+	return min(int64(c.RemoteLogReaderThreads())*perDownload, b.RemoteCache)
+}
+
 // UploadsOf returns how many uploads can each hold a part of this size. One always can.
 func (b Budgets) UploadsOf(part int64) int { return int(max(b.Uploads/part, 1)) }
 
@@ -179,13 +194,50 @@ func (b Budgets) Shortfalls(c *config.Broker, u Upload, brokers int) (found []Sh
 	if !c.RemoteLogStorageSystemEnable() {
 		return found
 	}
-	size := "chunk.size"
-	if u.Part > u.Buffers {
-		size = "storage.s3.multipart.upload.part.size"
-	}
-	check("remote.log.manager.copier.thread.pool.size", c.RemoteLogManagerCopierThreadPoolSize(), b.LargeUploads(u),
-		"Give the broker more memory, or lower "+c.RemoteLogStorageManagerImplPrefix()+size+".")
+	check("remote.log.manager.copier.thread.pool.size", c.RemoteLogManagerCopierThreadPoolSize(), b.LargeUploads(u), b.fixOfUploads(c, u))
 	check("remote.log.reader.threads", c.RemoteLogReaderThreads(), int(b.RemoteCache/perDownload),
 		"Give the broker more memory, or a MemoryChunkCache with a larger "+c.RemoteLogStorageManagerImplPrefix()+"fetch.chunk.cache.size.")
+	return found
+}
+
+// fixOfUploads names the size that takes most of an upload's memory, unless that can't be lowered.
+func (b Budgets) fixOfUploads(c *config.Broker, u Upload) string {
+	const leastPart, withoutChunks = 5 << 20, 1 << 20
+	fix := "Give the broker more memory"
+	switch prefix := c.RemoteLogStorageManagerImplPrefix(); {
+	case u.Part > max(u.Buffers, leastPart):
+		fix += ", or lower " + prefix + "storage.s3.multipart.upload.part.size, to 5242880 at the least"
+	case u.Buffers > withoutChunks:
+		fix += ", or lower " + prefix + "chunk.size"
+	}
+	if all := b.Copiers(u); all > b.LargeUploads(u) {
+		fix += fmt.Sprintf(". Up to %d work while some of them send less than 1 MiB", all)
+	}
+	return fix + "."
+}
+
+// Excess is a key for bytes that asks for more than all the memory. It still wins.
+type Excess struct {
+	Key   string
+	Bytes int64
+}
+
+// Excesses returns the keys for bytes that are set, and that the machine can't serve.
+func Excesses(m Machine, c *config.Broker) (found []Excess) {
+	check := func(key string, set bool, bytes int64) {
+		if set && m.Memory > 0 && bytes > m.Memory {
+			found = append(found, Excess{key, bytes})
+		}
+	}
+	const requestsKey, cleanerKey = "queued.max.request.bytes", "log.cleaner.dedupe.buffer.size"
+	check(requestsKey, c.Sets(requestsKey), c.QueuedMaxRequestBytes())
+	if !c.IsBroker {
+		return found
+	}
+	check(cleanerKey, c.Sets(cleanerKey), c.LogCleanerDedupeBufferSize())
+	if c.RemoteLogStorageSystemEnable() {
+		cache := c.RemoteCache()
+		check(c.RemoteLogStorageManagerImplPrefix()+"fetch.chunk.cache.size", cache.FixesMemory, cache.MemoryBytes)
+	}
 	return found
 }

@@ -110,3 +110,38 @@ func TestShortfalls(t *testing.T) {
 	f(16<<30, fetchers+"128", Upload{}, "")
 	f(512<<20, readers+"129 remote.log.storage.system.enable=false", Upload{}, "")
 }
+
+func TestFixOfUploadsCanBeFollowed(t *testing.T) {
+	f := func(u Upload, want string) {
+		t.Helper()
+		c := broker(t, copiers+"100")
+		if got := Of(Machine{512 << 20, 2}, c).Shortfalls(c, u, 3)[0].Fix; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f(usualUpload, "part.size, to 5242880 at the least. Up to 5 work")
+	f(Upload{9 << 20, 5 << 20}, "chunk.size.")
+	f(Upload{1 << 20, 5 << 20}, "more memory.")
+}
+
+func TestTinyGoMemoryLimitKeepsTheLimits(t *testing.T) {
+	for _, limit := range []int64{0, 1, 400} {
+		if got := Of(Machine{512 << 20, 2}.Within(limit), broker(t, "")).Requests; got != 4<<20 {
+			t.Errorf("GOMEMLIMIT=%d gives requests %d bytes", limit, got)
+		}
+	}
+}
+
+func TestExcesses(t *testing.T) {
+	f := func(memory int64, lines, want string) {
+		t.Helper()
+		if got := fmt.Sprint(Excesses(Machine{memory, 2}, broker(t, lines))); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(64<<20, "", "[]")
+	f(0, "log.cleaner.dedupe.buffer.size=2147483648", "[]")
+	f(512<<20, "log.cleaner.dedupe.buffer.size=2147483648", "[{log.cleaner.dedupe.buffer.size 2147483648}]")
+	f(512<<20, "queued.max.request.bytes=1073741824", "[{queued.max.request.bytes 1073741824}]")
+	f(512<<20, cacheSize+"1073741824", "[{rsm.config.fetch.chunk.cache.size 1073741824}]")
+}
