@@ -26,9 +26,13 @@ type Machine struct {
 // as a missing unit, and would round budgets down to 0, which means no limit.
 const LeastMemory = 32 << 20
 
-// Within returns the machine as a process with this GOMEMLIMIT may use it.
+// Within returns the machine as a process with this GOMEMLIMIT may use it. If the memory is
+// unknown, a limit that is set stands for it.
 func (m Machine) Within(goMemoryLimit int64) Machine {
-	m.Memory = min(m.Memory, max(goMemoryLimit, LeastMemory))
+	isSet := goMemoryLimit != math.MaxInt64
+	if limit := max(goMemoryLimit, LeastMemory); isSet && (m.Memory == 0 || limit < m.Memory) {
+		m.Memory = limit
+	}
 	return m
 }
 

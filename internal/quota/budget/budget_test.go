@@ -2,6 +2,7 @@ package budget
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -128,6 +129,14 @@ func TestTinyGoMemoryLimitKeepsTheLimits(t *testing.T) {
 	for _, limit := range []int64{0, 1, 400} {
 		if got := Of(Machine{512 << 20, 2}.Within(limit), broker(t, "")).Requests; got != 4<<20 {
 			t.Errorf("GOMEMLIMIT=%d gives requests %d bytes", limit, got)
+		}
+	}
+}
+
+func TestGoMemoryLimitStandsForUnknownMemory(t *testing.T) {
+	for limit, want := range map[int64]int64{math.MaxInt64: 0, 2 << 30: 2 << 30} {
+		if got := (Machine{}).Within(limit).Memory; got != want {
+			t.Errorf("GOMEMLIMIT=%d gives %d bytes, want %d", limit, got, want)
 		}
 	}
 }
