@@ -287,7 +287,7 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 // validate checks a partition's records, and converts those of an old format.
 func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validated, error) {
 	if r.Version >= 3 || !c.needsConversionTurn(records) {
-		return record.Validate(records, &c.check)
+		return c.validateCurrent(r, records)
 	}
 	var v *record.Validated
 	err := c.broker.convert(r, admission.Client, func(maxUnpacked int) (err error) {
@@ -299,6 +299,23 @@ func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validate
 		c.check.Faults.CountFault(record.TooLarge, len(records))
 		causesOf(r).logAny(fmt.Errorf("the messages of an old producer are refused in partition %v: %w; send smaller batches, or upgrade the client", c.check.Partition, err))
 	}
+	return v, err
+}
+
+// validateCurrent needs no turn, unless a large batch must get another codec. Small requests could
+// otherwise make every connection unpack 128 MiB at the same time.
+func (c *produceCall) validateCurrent(r *rpc.Request, records []byte) (*record.Validated, error) {
+	c.check.MaxUnpacked = c.broker.UsualUnpacked
+	v, err := record.Validate(records, &c.check)
+	if err == nil || !tooLargeToConvert(err) {
+		return v, err
+	}
+	return c.validateInLargeTurn(r, records)
+}
+
+func (c *produceCall) validateInLargeTurn(r *rpc.Request, records []byte) (v *record.Validated, err error) {
+	c.check.MaxUnpacked = 0
+	r.Convert(admission.Client, rpc.LargeRecords, func() { v, err = record.Validate(records, &c.check) })
 	return v, err
 }
 

@@ -167,7 +167,7 @@ func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionRespo
 	} else if err != nil {
 		countFailedRead(s.from, err)
 		if errors.Is(err, kerr.UnsupportedCompressionType) || tooLargeToConvert(err) {
-			c.logStuck(s.from, err)
+			c.logStuck(s.from, fmt.Errorf("at offset %d, %w", v.next, err))
 		}
 		var p SessionPartition
 		p.Topic, p.Partition = s.from.Partition().Topic, q.Partition

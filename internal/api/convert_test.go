@@ -79,6 +79,26 @@ func TestOldConsumersStayWithinTheMemory(t *testing.T) {
 	f(codec.None, 410_000, false, "MESSAGE_TOO_LARGE")
 }
 
+// A current batch is never refused for the memory, but a large one waits for the only large turn.
+func TestLargeRecompressionTakesATurn(t *testing.T) {
+	f := func(target codec.Type, large bool, values ...string) {
+		t.Helper()
+		w, l := withLittleMemory(t)
+		w.config.Log.Compression = target
+		w.topic(9, "packed", 1, 1)
+		resp := w.produce(produceOf(9, 1, to{9, "packed", 0, compressedBatch(t, codec.Gzip, values...)}))
+		if code := resp.Topics[0].Partitions[0].ErrorCode; code != 0 || w.end("packed") != int64(len(values)) {
+			t.Errorf("error %d, and the log ends at %d", code, w.end("packed"))
+		}
+		l.expect(t, large, false)
+	}
+	small, huge := strings.Repeat("x", 6_000), strings.Repeat("x", 200_000)
+	f(codec.LZ4, false, small)
+	f(codec.LZ4, true, small, small)
+	f(codec.LZ4, true, huge)
+	f(codec.Gzip, false, huge)
+}
+
 func TestOldConsumersGetTheBatchesBeforeALargeOne(t *testing.T) {
 	f := func(size int, want string) {
 		t.Helper()

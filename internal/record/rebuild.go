@@ -68,8 +68,8 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 	negative := int64(NoTimestamp) // the first timestamp that Kafka's builder would reject
 	r := newConversionReader(batch, o.MaxUnpacked)
 	defer r.Close()
-	if batch.Magic() >= 2 { // it is only compressed again, which is no conversion
-		r.limit, r.maxUnpacked = min(c.maxBody, maxRebuild), 0
+	if batch.Magic() >= 2 {
+		r.limit = min(c.maxBody, maxRebuild)
 	}
 	for r.Next() {
 		rec := &r.rec
@@ -91,6 +91,9 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 		}
 		if c.errors == nil {
 			b.appendRecordAt(kafka.Offset(b.Len()), rec)
+		}
+		if batch.Magic() >= 2 && r.exceedsUnpacked(b.Size()) { // a set of messages was checked as a whole
+			return TooLargeToConvert{o.MaxUnpacked}
 		}
 		if b.Size() > maxRebuild {
 			return kerr.InvalidRecord.With("Record batch of more than %d bytes uncompressed in topic partition %s", maxRebuild, o.Partition)

@@ -50,8 +50,8 @@ type Options struct {
 	// (max.decompressed.message.bytes). 0 means no limit.
 	MaxDecompressedMessageBytes int
 
-	// MaxUnpacked limits the uncompressed size of messages of magic 0 and 1. Above it, the error is
-	// TooLargeToConvert. 0 leaves only the fixed limit of 128 MiB.
+	// MaxUnpacked limits the uncompressed size of the records that are rebuilt. Above it, the error
+	// is TooLargeToConvert. 0 leaves only the fixed limit of 128 MiB.
 	MaxUnpacked int
 
 	// TrustCompressed skips the validation of individual records in compressed batches that need no
