@@ -171,7 +171,7 @@ func (c *copier) advance(k *copying) (done bool, _ error) {
 	if err := c.checkDonor(k); err != nil {
 		return false, err
 	}
-	if leads, _ := j.replica.Leads(); leads {
+	if c.o.Replicas.Membership(j.log.Partition()).Leader == c.o.ID {
 		return false, c.holdUp(k, errLeads)
 	}
 	kept, err := k.Swap(c.o.Now())
