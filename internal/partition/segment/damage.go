@@ -150,9 +150,8 @@ func (ds Damages) truncate(next kafka.Offset, pos int64) (Damages, int64) {
 	return kept, pos
 }
 
-// CheckAround verifies the batches around an offset that the segment seems to lack. It ends before
-// the offset end. A damaged header can look like a gap, and a reader would never learn what it has
-// missed.
+// CheckAround verifies the batches around an offset. The segment ends before the offset end. A
+// damaged header can look like a gap, and a reader would never learn what it has missed.
 func (s *Segment) CheckAround(f vfs.File, offset, end kafka.Offset, size int64) error {
 	if offset < s.Base || s.Damages() != nil {
 		return nil

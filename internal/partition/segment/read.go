@@ -21,9 +21,9 @@ func (s *Segment) Locate(f vfs.File, offset kafka.Offset, limit int64) (header B
 	return s.locateInFile(f, offset, limit)
 }
 
-// CheckTruncation reads the batch headers that Truncate(offset) needs. It ignores the places that
-// are known from recent appends, because the file may have changed since. The segment ends before
-// the offset end.
+// CheckTruncation verifies the batches whose headers Truncate(offset) needs. One flipped bit in
+// their offsets would make it remove too much. It ignores the places that are known from recent
+// appends, because the file may have changed since. The segment ends before the offset end.
 func (s *Segment) CheckTruncation(f vfs.File, offset, end kafka.Offset) error {
 	place, ok, err := s.locateInFile(f, offset, s.Size())
 	if err != nil {
@@ -33,11 +33,10 @@ func (s *Segment) CheckTruncation(f vfs.File, offset, end kafka.Offset) error {
 		offset = min(offset, place.Base)
 	}
 	last := max(offset-1, s.Base)
-	if place, ok, err = s.locateInFile(f, last, s.Size()); ok && place.Base > last {
-		// A gap may be an earlier batch whose offset has risen. Too much would then be removed.
-		return s.CheckAround(f, last, end, s.Size())
+	if _, _, err = s.locateInFile(f, last, s.Size()); err != nil {
+		return err
 	}
-	return err
+	return s.CheckAround(f, last, end, s.Size())
 }
 
 func (s *Segment) locateInFile(f vfs.File, offset kafka.Offset, limit int64) (header BatchPlace, ok bool, err error) {

@@ -431,3 +431,16 @@ func TestTruncationAtMovedBatch(t *testing.T) {
 		}
 	}
 }
+
+// A batch that claims too many offsets would first give the log a wrong end, and then be removed.
+func TestTruncationAfterStretchedBatch(t *testing.T) {
+	fsys := vfs.NewMem()
+	_, l := faultLog(t, fsys, DefaultConfig())
+	numbered(t, l, 10)
+	const lowestByteOfLastOffsetDelta = 26
+	end := l.EndOffset()
+	must(t, fsys.FlipBit(l.Path()+"/00000000000000000000.log", lowestByteOfLastOffsetDelta*8+2))
+	if err := l.TruncateTo(1, time.UnixMilli(1000)); !errors.Is(err, kerr.KafkaStorageError) || l.EndOffset() != end {
+		t.Errorf("the truncation returned %v, and the log ends at %d", err, l.EndOffset())
+	}
+}
