@@ -51,6 +51,16 @@ groups:
           action: "Run highwater backup list --limit 100, and look for a point with the lack expired."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
 
+      - alert: HighwaterBackupForked
+        expr: |
+          (highwater_backup_forks_total > 0 unless highwater_backup_forks_total == last_over_time(highwater_backup_forks_total[1d] offset 1h))
+          or (highwater_backup_forks_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has lost records that the backup on {{ $labels.instance }} had copied."
+          action: "Find the point with the lack forked in highwater backup list --limit 100, and restore those records before it expires."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
+
       # These lacks may be known and accepted, so only more of them are news.
       - alert: HighwaterBackupLacksMore
         expr: highwater_backup_lacks{kind=~"denied|torn"} > on (job, kind) group_left () max by (job, kind) (max_over_time(highwater_backup_lacks[1d] offset 1h))

@@ -9,6 +9,7 @@ package sim
 //	B5: objects never change, and a run deletes none
 //	B6: it reads the same until it has expired, and the newest never expires
 //	B7: there is no warning and no lack without a cause
+//	B8: it names each log that doesn't continue the run's last point, and has the dropped copy
 
 import (
 	"bytes"
@@ -41,6 +42,7 @@ type restoredPoint struct {
 	batches map[kafka.TopicPartition][]record.Batch
 	digest  uint64
 	behind  map[string]bool
+	dropped map[*backup.Log][]record.Batch
 }
 
 func newBackupCheck() backupCheck {
@@ -120,12 +122,41 @@ func readPoint(store *archive.Store, id string) *restoredPoint {
 		}
 		return nil
 	}))
+	p.dropped = map[*backup.Log][]record.Batch{}
+	contents, err = store.Contents(ctx, point.WithDropped(), nil)
+	require(err == nil, "B8: point %s: %v", id, err)
+	must(contents.Read(ctx, nil, func(chunks []archive.Chunk) error {
+		for _, c := range chunks {
+			for b, rest, _ := record.Next(slices.Clone(c.Batches)); b != nil; b, rest, _ = record.Next(rest) {
+				p.dropped[c.Log] = append(p.dropped[c.Log], b)
+			}
+		}
+		return nil
+	}))
 	for _, lack := range point.Lacks {
 		for _, name := range lack.Names {
 			p.behind[name] = p.behind[name] || lack.Kind == backup.Behind
 		}
 	}
 	return p
+}
+
+// checkDropped compares the log of scratch in two points of a run, which has had no error between
+// them. After an error it may have gone on from another state.
+func (s *backupScript) checkDropped(before, after *restoredPoint) {
+	name := kafka.TopicPartition{Topic: scratch}
+	begins := func(with, log []record.Batch) bool {
+		return len(with) <= len(log) && sumOfDigests(log[:len(with)]) == sumOfDigests(with)
+	}
+	if begins(before.batches[name], after.batches[name]) {
+		return
+	}
+	s.east.c.Stats["copies dropped"]++
+	kept := false
+	for log, batches := range after.dropped { // in any order
+		kept = kept || log.Topic == scratch && begins(before.batches[name], batches)
+	}
+	require(kept && (after.Has(backup.Forked) || after.Has(backup.Deleted)), "B8: point %s has lost records of %v in silence", after.ID, name)
 }
 
 func (s *backupScript) checkAll() {

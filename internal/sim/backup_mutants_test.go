@@ -15,7 +15,7 @@ func backupMutants(caughtBy mutantAdder) {
 	f("groups", "B2: groups go back before the ends are noted", point, "copied && ofGroups(p)", "copied && false")
 	f("gap", "B4: a gap stops a copy", fetch, "return stoppedByGap", "c.pass = &pass{retention: 1<<63 - 1}")
 	f("slow-pass", "B4: so does a slow first pass", partition, "return tooSlow && ", "return false && tooSlow && ")
-	f("fork", "B4: and a truncation", fetch, "c.end, int32(c.lastEpoch)", "c.end, -1")
+	f("fork", "B8: a point names a truncation", "maintenance/backup/capture/dropped.go", "p.drop(backup.Forked)", "")
 	f("needed", "B6: a pack stays while a point needs it", expire, "e.needed[x.Packs[s.Pack].Name] = true", "_ = s")
 	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")
 	f("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "if horizon > w.base {", "if horizon < 0 {")

@@ -20,7 +20,7 @@ import (
 // TestBackup backs up the applications of TestCut, while the backup, its store and the brokers
 // fail, the cleaner works, and points expire. backup_check_test.go has the rules.
 func TestBackup(t *testing.T) {
-	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copying a partition again")
+	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copies dropped", "copying a partition again")
 	if all, unchecked := stats["points"], stats["points that may be torn"]; all > 100 && unchecked > all/10 {
 		t.Errorf("%d of %d points say that they may be torn", unchecked, all)
 	}
@@ -298,13 +298,20 @@ func (s *backupScript) run(once bool) error {
 		Store: p.store(), Network: p, Log: p, Run: p.name, Once: once, Interval: s.upTo(3 * time.Second), Patience: 2 * time.Second,
 		PackBytes: 1000 << s.rand.IntN(4), IndexSlices: 15 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
 	}
+	o.Parallelism = 1 + s.rand.IntN(4)
 	started := p.Now()
+	var last *restoredPoint
+	o.Failed = func(error) { last = nil }
 	o.Completed = func(point *backup.Summary) {
 		s.Log("backup %s: point %s lacks %v", p.name, point.ID, point.Lacks)
 		require(!point.Began.Before(started), "B3: point %s is older than its run", point.ID)
 		calm := s.ending && p.ctx.Err() == nil
 		require(!calm || !point.Has(backup.Behind), "B7: the last point lacks %v", point.Lacks)
 		s.readNew()
+		if last != nil && s.points[point.ID] != nil {
+			s.checkDropped(last, s.points[point.ID])
+		}
+		last = s.points[point.ID]
 	}
 	for _, n := range s.east.brokers {
 		o.Bootstrap = append(o.Bootstrap, n.address())

@@ -9,21 +9,21 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// A backup of a pair reads the primary. A promotion needs another store.
+// A backup of a pair reads the primary, and goes on with its successor.
 func TestSourceWithStandby(t *testing.T) {
 	t.Parallel()
 	east, west, store := startShop(t), startSite(t, 1, peer.Options{ID: 11}), newStore(t)
 	west.Await("standby follow --yes --source "+east.Servers(), 0, "is the standby")
 	west.Await("backup run --once"+store, 0)
-	restoredFrom(t, store).continueShop()
+	drill := restoredFrom(t, store)
+	drill.Run("backup run --once"+store, 2, "give each cluster a store of its own")
+	drill.continueShop()
 
 	west.Await("standby status", 0, "at least 0 records", "took in the last")
 	east.Kill()
 	west.Await("standby promote --yes", 0, "is the primary")
-	west.Run("backup run --once"+store, 2, "give each cluster a store of its own")
-	other := newStore(t)
-	west.Await("backup run --once"+other, 0)
-	restoredFrom(t, other).continueShop()
+	west.Await("backup run --once"+store, 0)
+	restoredFrom(t, store).continueShop()
 }
 
 // A point lacks a topic that is only kept. The next one has it again, with its groups' offsets.
@@ -37,7 +37,9 @@ func TestUndeletedSource(t *testing.T) {
 	s.Run("backup run --once --strict"+store, 0)
 	s.Run("topics --delete --topic orders", 0)
 	s.Settle()
-	s.Run("backup run --once --strict"+store, 0)
+	s.Run("backup run --once --strict"+store, 1, "deleted: ", "orders-0 (offsets 0 to 1)")
+	s.Run("backup restore --yes --topic orders --as saved --dropped"+store, 0, "Restored 2 records")
+	s.expect("saved", "a", "b")
 	if without := restoredFrom(t, store); strings.Contains(without.Run("topics --list", 0)+without.Run("undelete --list", 0), "orders") {
 		t.Error("the point has the deleted topic")
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 )
 
@@ -68,7 +67,7 @@ func (b *brokers) read(log *slog.Logger) (err error) {
 
 // newNetwork returns connections that end with the command. An empty id stands for the client.id of
 // --command-config, or else highwater-backup.
-func (b *brokers) newNetwork(clientID string) backup.Network {
+func (b *brokers) newNetwork(clientID string) *backuploop.Network {
 	n := backuploop.NewNetwork(b.c.ctx, b.login, clientID)
 	b.c.closers = append(b.c.closers, n.Close)
 	return n

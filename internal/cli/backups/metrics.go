@@ -22,11 +22,11 @@ type metrics struct {
 	started  time.Time
 	interval time.Duration
 
-	point                            atomic.Pointer[backup.Summary] // the store's newest, or nil
-	points, bytes, lag, gaps, errors atomic.Int64
+	point                                   atomic.Pointer[backup.Summary] // the store's newest, or nil
+	points, bytes, lag, gaps, forks, errors atomic.Int64
 }
 
-var lackKinds = []backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted}
+var lackKinds = []backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted, backup.Forked, backup.Deleted}
 
 func newMetrics(interval time.Duration) *metrics {
 	return &metrics{started: time.Now(), interval: interval}
@@ -37,6 +37,7 @@ func (m *metrics) completed(s *backup.Summary) {
 	m.point.Store(s)
 	m.points.Add(1)
 	m.gaps.Add(int64(countLacks(s.Lacks, backup.Expired)))
+	m.forks.Add(int64(countLacks(s.Lacks, backup.Forked)))
 }
 
 func parseListener(text string) (*config.HTTP, error) {
@@ -73,6 +74,7 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Counter("highwater_backup_points_total", "Points that this process has completed.").Int(m.points.Load())
 	w.Counter("highwater_backup_copied_bytes_total", "Bytes of batches that this process has copied.").Int(m.bytes.Load())
 	w.Counter("highwater_backup_gaps_total", "Ranges of offsets that the source deleted before they were copied.").Int(m.gaps.Load())
+	w.Counter("highwater_backup_forks_total", "Logs in which the source has lost or replaced records that were copied.").Int(m.forks.Load())
 	w.Counter("highwater_backup_errors_total", "Errors that this process has logged and retried.").Int(m.errors.Load())
 	w.Process(w.Beans("kafka.server", "KafkaServer"))
 }

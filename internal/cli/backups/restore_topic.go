@@ -25,10 +25,11 @@ type topicRestore struct {
 
 func restoreTopic(r *restoring) error {
 	t := &topicRestore{restoring: r}
+	r.point = t.partOf(r.point)
 	err := t.run()
 	switch {
 	case errors.Is(err, replay.ErrAbsent):
-		r.Env.Errorf("This point has no topic %s.", r.topic)
+		r.Env.Errorf("This point has no %s %s.", map[bool]string{false: "topic", true: "dropped copy of"}[r.dropped], r.topic)
 		return t.nameLastPoint()
 	case errors.Is(err, replay.ErrInternal):
 		r.Env.Errorf("Refused: %v.", err)
@@ -41,6 +42,14 @@ func restoreTopic(r *restoring) error {
 		return err
 	}
 	return tool.Exit(1)
+}
+
+// partOf returns the part of a point in which the topic is looked for.
+func (t *topicRestore) partOf(p *backup.Point) *backup.Point {
+	if t.dropped {
+		return p.WithDropped()
+	}
+	return p
 }
 
 func (t *topicRestore) run() (err error) {
@@ -189,7 +198,7 @@ func (t *topicRestore) nameLastPoint() error {
 		has, errs := make([]bool, len(some)), make([]error, len(some))
 		backup.Each(t.runtime, len(some), atOnce, func(i int) {
 			p, err := t.store.Point(t.ctx, some[i].ID)
-			has[i], errs[i] = err == nil && replay.Find(p, t.topic) != nil, err
+			has[i], errs[i] = err == nil && replay.Find(t.partOf(p), t.topic) != nil, err
 		})
 		for i, p := range some {
 			switch {

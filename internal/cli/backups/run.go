@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 	"github.com/highwater/highwater/internal/maintenance/backup/capture"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
@@ -36,6 +37,7 @@ type running struct {
 	source           *brokers
 	options          capture.Options
 	include, exclude patterns
+	progressTopics   patterns
 	listener         *config.HTTP // nil without metrics
 	dryRun, strict   bool
 	log              *slog.Logger
@@ -53,13 +55,15 @@ func runCommand(c *command) error {
 	if err := r.source.reach(); err != nil {
 		return err
 	}
-	if wanted := c.text(c.where.cluster); wanted != "" && wanted != r.source.clusterID {
-		return fmt.Errorf("--cluster-id is %s, but --bootstrap-server names cluster %s", wanted, r.source.clusterID)
+	if err := r.checkCluster(store); err != nil {
+		return err
 	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	log, o := r.log, &r.options
-	o.Store, o.Network, o.Bootstrap = store, r.source.newNetwork(""), r.source.bootstrap
+	network := r.source.newNetwork("")
+	o.Store, o.Network, o.Connections, o.Bootstrap = store, network, network.Connections, r.source.bootstrap
+	o.Progress = r.progressTopics.match
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
 	o.NeedsTopic = len(r.include) > 0
 
@@ -87,28 +91,44 @@ func runCommand(c *command) error {
 	return r.copy(log)
 }
 
+// checkCluster lets --cluster-id name the store's cluster after its standby has taken over. The run
+// itself refuses every other successor.
+func (r *running) checkCluster(store archive.Options) error {
+	wanted := r.text(r.where.cluster)
+	if wanted == "" || wanted == r.source.clusterID {
+		return nil
+	}
+	clusters, _ := archive.Clusters(r.ctx, store) // the mismatch is the likelier mistake
+	if slices.Equal(clusters, []string{wanted}) {
+		return nil
+	}
+	return fmt.Errorf("--cluster-id is %s, but --bootstrap-server names cluster %s", wanted, r.source.clusterID)
+}
+
 func (r *running) readOptions() error {
 	once := r.Flag("once", "Complete one point with everything that is committed now, and end.")
 	strict := r.Flag("strict", "With --once: end with status 1 if the point lacks anything but the topics that were left out.")
 	interval := r.Value("interval", "duration", "The time between two points.").Default("1min")
 	include := r.Value("topics", "name|regex,…", "Copy only these topics. Groups and transactions are always copied.")
 	exclude := r.Value("exclude-topics", "name|regex,…", "Leave these topics out.")
+	progress := r.Value("progress-topics", "name|regex,…", "Topics in which applications note their progress. In a point they are never ahead of other topics. Compacted topics needn't be named.")
 	throttle := r.addThrottle()
 	full := r.Flag("full", "Copy everything again, and use no older object. Use it once after verify has found damage.")
 	listener := r.Value("metrics-listener", "[host]:port", "Serve /metrics and /livez over HTTP, without a password.")
 	dryRun := r.addDryRun("Show what a point would have and lack, and write nothing.")
-	r.repeatable = []*tool.Option{include, exclude}
+	r.repeatable = []*tool.Option{include, exclude, progress}
 	if err := r.parse(aboutRun); err != nil {
 		return err
 	}
 	o := &r.options
 	o.Once, o.Full, r.dryRun, r.strict = r.Has(once), r.Has(full), r.Has(dryRun), r.Has(strict)
-	var bad [5]error
+	var bad [6]error
 	o.Interval, bad[0] = valueOf(r.command, interval, parseDuration)
 	o.BytesPerSecond, bad[1] = valueOf(r.command, throttle, parseRate)
 	r.include, bad[2] = valueOf(r.command, include, parsePatterns)
 	r.exclude, bad[3] = valueOf(r.command, exclude, parsePatterns)
 	r.listener, bad[4] = valueOf(r.command, listener, parseListener)
+	r.progressTopics, bad[5] = valueOf(r.command, progress, parsePatterns)
 	switch err := cmp.Or(bad[:]...); {
 	case err != nil:
 		return err
@@ -157,6 +177,9 @@ func (r *running) copy(log *slog.Logger) error {
 	checkPatterns := sync.OnceFunc(func() {
 		for _, text := range slices.Concat(r.include.unmatched(), r.exclude.unmatched()) {
 			log.Warn("an entry of --topics or --exclude-topics matches no topic that the login may see", "entry", text)
+		}
+		for _, text := range r.progressTopics.unmatched() {
+			log.Warn("an entry of --progress-topics matches no topic that is copied", "entry", text)
 		}
 	})
 	o.Resumed = m.point.Store
@@ -218,6 +241,11 @@ func (r *running) judge(s *backup.Summary) error {
 	var problems []string
 	for _, text := range r.include.unmatched() {
 		problems = append(problems, text+" in --topics matches no topic that the login may see.")
+	}
+	for _, text := range r.progressTopics.unmatched() {
+		if !r.dryRun { // which notes no ends
+			problems = append(problems, text+" in --progress-topics matches no topic that is copied.")
+		}
 	}
 	unwanted := func(l backup.Lack) bool { return l.Kind != backup.Omitted }
 	if s.Has(backup.Behind) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -15,11 +16,39 @@ type Point struct {
 	Settings
 	// Logs has an entry for each partition of the catalog's topics, in their order.
 	Logs []Log `json:"Logs"`
+	// Dropped has the last state of each copy that the backup has given up since the point before.
+	// A lack names each. They are in the order in which they were dropped.
+	Dropped []Log `json:"Dropped,omitempty"`
 	// Offsets has the groups' offsets if the catalog lacks __consumer_offsets.
 	Offsets []GroupOffset `json:"Offsets,omitempty"`
 	// HighestProducer is the highest producer ID in any batch or transaction that was copied.
 	HighestProducer kafka.ProducerID `json:"HighestProducer"`
 }
+
+// WithDropped returns a point that has the dropped copies in place of the logs. Its catalog also
+// has the topics that were deleted.
+func (p *Point) WithDropped() *Point {
+	q := *p
+	q.Logs, q.Dropped, q.Catalog.Topics = p.Dropped, nil, nil
+	for _, log := range p.Dropped {
+		isIt := func(t describe.Topic) bool { return t.Name == log.Topic }
+		if !slices.ContainsFunc(q.Catalog.Topics, isIt) {
+			t := describe.Topic{ID: log.TopicID, Name: log.Topic, Factor: unknownFactor}
+			if i := slices.IndexFunc(p.Catalog.Topics, isIt); i >= 0 {
+				t = p.Catalog.Topics[i]
+			}
+			q.Catalog.Topics = append(q.Catalog.Topics, t)
+		}
+		t := &q.Catalog.Topics[slices.IndexFunc(q.Catalog.Topics, isIt)]
+		if int(log.Partition) >= len(t.Leaders) {
+			t.Leaders = make([]describe.Leader, log.Partition+1)
+		}
+	}
+	return &q
+}
+
+// unknownFactor is the usual replication factor.
+const unknownFactor = 3
 
 // Summary is what a list shows of a point.
 type Summary struct {
@@ -53,6 +82,8 @@ const (
 	Denied  LackKind = "denied"  // the login may not read something
 	Torn    LackKind = "torn"    // transactions may be torn
 	Omitted LackKind = "omitted" // the operator's choice of topics leaves some out
+	Forked  LackKind = "forked"  // the source has lost or replaced records that were copied
+	Deleted LackKind = "deleted" // the source has deleted a topic, or records that no point had yet
 )
 
 // Has reports whether the point has a lack of a kind.

@@ -58,7 +58,7 @@ type Config struct {
 
 	Security Security
 
-	// Dial replaces the network in tests.
+	// Dial replaces the network in tests, or counts the connections.
 	Dial Dial
 }
 
@@ -117,7 +117,7 @@ func New(cfg Config, log *slog.Logger) *Client {
 	cfg.MaxResponseBytes = cmp.Or(cfg.MaxResponseBytes, 100<<20)
 	cfg.IdleTime = cmp.Or(cfg.IdleTime, 9*time.Minute)
 	if cfg.Dial == nil {
-		cfg.Dial = newDialer().dial
+		cfg.Dial = DefaultDial()
 	}
 	c := &Client{cfg: cfg, log: log, links: map[Endpoint]*link{}}
 	c.ctx, c.stop = context.WithCancel(context.Background())

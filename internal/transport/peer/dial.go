@@ -43,3 +43,6 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 	}
 	return nil, err
 }
+
+// DefaultDial returns the Dial of a Config that has none.
+func DefaultDial() Dial { return newDialer().dial }

@@ -10,6 +10,7 @@ tests:
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="omitted"}', values: 0x70 5x20}
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="behind"}', values: 0x90}
       - {series: 'highwater_backup_gaps_total{job="backup",instance="a"}', values: 0x90}
+      - {series: 'highwater_backup_forks_total{job="backup",instance="a"}', values: 0x90}
       - {series: 'process_start_time_seconds{job="backup",instance="a"}', values: 0x90}
       - {series: 'up{job="backup",instance="a"}', values: 1x90}
     promql_expr_test:
@@ -164,3 +165,13 @@ tests:
       - expr: count by (alertname) (last_over_time(ALERTS{alertstate="firing",alertname="HighwaterBackupGap"}[15m]))
         eval_time: 90m
         exp_samples: [{labels: '{alertname="HighwaterBackupGap"}', value: 1}]
+
+  - name: the source loses records
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_interval_seconds{job="backup",instance="a"}', values: 60x90}
+      - {series: 'highwater_backup_forks_total{job="backup",instance="a"}', values: 0x70 1x20}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="HighwaterBackupForked"}', value: 1}]

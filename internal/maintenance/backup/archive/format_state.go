@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/cut"
 )
 
@@ -25,6 +26,10 @@ type State struct {
 	Transactional bool `json:"Transactional,omitempty"`
 	// Skipped names the records that have expired since the last point, and weren't copied.
 	Skipped []string `json:"Skipped,omitempty"`
+	// Notices has the lacks that name Dropped, until a point has them.
+	Notices []backup.Lack `json:"Notices,omitempty"`
+	// Term is that of the source's pair when the backup last changed to its other cluster.
+	Term int64 `json:"Term,omitempty"`
 }
 
 // Cursor describes how a log was copied.
@@ -32,10 +37,21 @@ type Cursor struct {
 	Began      int64 `json:"Began,omitempty"` // in milliseconds; 0 until the source has answered
 	Bytes      int64 `json:"Bytes,omitempty"`
 	FirstBytes int64 `json:"FirstBytes,omitempty"` // when it first reached the end; then at least 1
+	// LastBatch is the Fingerprint of the last batch. Release 0.5.0 leaves it out.
+	LastBatch uint32 `json:"LastBatch,omitempty"`
+	// Unsaved counts the last offsets, which no point has had yet.
+	Unsaved int64 `json:"Unsaved,omitempty"`
 	// Stopped says why the copy can't be continued.
 	Stopped    string                    `json:"Stopped,omitempty"`
 	Unfinished map[string]cut.Unfinished `json:"Unfinished,omitempty"`
 }
+
+// Fingerprint identifies a batch at its offset. It is never 0.
+func Fingerprint(b record.Batch) uint32 { return max(uint32(b.Digest()), 1) }
+
+// droppedRenewal stops the renewal that repeats one of Point.Dropped. Release 0.5.0 doesn't know
+// that field, but keeps the objects of a renewal, and never continues one that has stopped.
+const droppedRenewal = "dropped"
 
 // Renewal is an unfinished copy.
 type Renewal struct {

@@ -12,6 +12,7 @@ func TestFormats(t *testing.T) {
 	pin.Check(t, pin.Formats{
 		"index":           pin.JSON[index](),
 		"kinds of lacks":  pin.Text(fmt.Sprint([]backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted})),
+		"kinds of drops":  pin.Text(fmt.Sprint(backup.Forked, " ", backup.Deleted, " ", droppedRenewal)),
 		"kinds of access": pin.Text(fmt.Sprint([]backup.Access{backup.AccessUnknown, backup.AccessOpen, backup.AccessByACLs})),
 	})
 }

@@ -52,6 +52,9 @@ const (
 // Open returns the store of a cluster, without a request.
 func Open(o Options, cluster string) *Store { return &Store{o: o, cluster: cluster} }
 
+// Cluster returns the ID in the names of the store's objects.
+func (s *Store) Cluster() string { return s.cluster }
+
 // Clusters returns the IDs of the clusters that have points or an unfinished first copy.
 func Clusters(ctx context.Context, o Options) ([]string, error) {
 	s, found := Open(o, ""), map[string]bool{}

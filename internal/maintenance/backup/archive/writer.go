@@ -101,6 +101,7 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 			return nil, err
 		case state.Origin >= w.origin:
 			w.origin = state.Origin
+			state.Renewals = slices.DeleteFunc(state.Renewals, func(r Renewal) bool { return r.Stopped == droppedRenewal })
 			return state, nil
 		}
 	}
@@ -236,7 +237,10 @@ func (w *Writer) commit(as kind, s *State) error {
 	}
 	s.Time = s.Time.UTC().Truncate(time.Millisecond)
 	w.issued = max(serial(s.Time.UnixMilli()), w.issued+1, w.base+1)
-	s.ID, s.Cluster, s.Origin = newID(s.Time, w.issued, w.run), w.s.cluster, w.origin
+	s.ID, s.Cluster, s.Origin = newID(s.Time, w.issued, w.run), cmp.Or(s.Cluster, w.s.cluster), w.origin
+	for _, log := range s.Dropped {
+		s.Renewals = slices.Insert(s.Renewals, 0, Renewal{log, Cursor{Stopped: droppedRenewal}})
+	}
 	if err := w.s.putJSON(w.ctx, states, s.ID, s); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
@@ -27,8 +28,9 @@ type Network struct {
 	ctx    context.Context
 	config peer.Config
 
-	mu   sync.Mutex
-	idle map[peer.Endpoint][]*peer.Client // each has at most one connection
+	mu     sync.Mutex
+	idle   map[peer.Endpoint][]*peer.Client // each has at most one connection
+	opened map[peer.Endpoint]int64          // connections
 }
 
 // Login has a client's properties, and the login that they describe. Networks may share one.
@@ -55,7 +57,7 @@ const maxResponse = 300 << 20
 // NewNetwork doesn't connect yet. The end of ctx fails all requests. An empty clientID stands for
 // the login's client.id, or else highwater-backup.
 func NewNetwork(ctx context.Context, login *Login, clientID string) *Network {
-	return &Network{ctx: ctx, idle: map[peer.Endpoint][]*peer.Client{}, config: peer.Config{
+	return &Network{ctx: ctx, idle: map[peer.Endpoint][]*peer.Client{}, opened: map[peer.Endpoint]int64{}, config: peer.Config{
 		ClientID:         cmp.Or(clientID, login.conf.Get("client.id"), "highwater-backup"),
 		SoftwareVersion:  kafka.Release,
 		Security:         peer.Security{TLS: login.TLS, SASL: login.SASL},
@@ -99,10 +101,31 @@ func (n *Network) take(to peer.Endpoint) *peer.Client {
 	defer n.mu.Unlock()
 	idle := n.idle[to]
 	if len(idle) == 0 {
-		return peer.New(n.config, slog.New(slog.DiscardHandler)) // the callers report failures
+		config := n.config
+		config.Dial = n.countedDial(to)
+		return peer.New(config, slog.New(slog.DiscardHandler)) // the callers report failures
 	}
 	n.idle[to] = idle[:len(idle)-1]
 	return idle[len(idle)-1]
+}
+
+func (n *Network) countedDial(to peer.Endpoint) peer.Dial {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := peer.DefaultDial()(ctx, network, address)
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.opened[to]++
+		return conn, err
+	}
+}
+
+// Connections counts the attempts to connect to an address. While it stays the same, the same
+// process answers there.
+func (n *Network) Connections(address string) int64 {
+	to, _ := peer.ParseEndpoint(address) // no connection is made to a malformed one
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.opened[to]
 }
 
 func (n *Network) giveBack(to peer.Endpoint, c *peer.Client) {

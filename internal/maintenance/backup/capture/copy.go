@@ -27,6 +27,9 @@ const (
 	stoppedByGap  = "the source has compacted records before they were copied"
 	stoppedByFork = "the source's log was truncated"
 	stoppedByTime = "a copy takes longer than delete.retention.ms, so it may miss tombstones; raise that config"
+	// These two are doubts. They need a new copy, but nothing says that records were lost.
+	stoppedByStart = "the source's log starts earlier than before"
+	stoppedByLoss  = "an object of its copy is missing or damaged"
 )
 
 // logCopy is a copy of one partition, which only grows.
@@ -34,12 +37,15 @@ type logCopy struct {
 	archive.Cursor
 	chain      *archive.Chain
 	start, end kafka.Offset
+	saved      kafka.Offset // no point has had the records from here on
 	lastEpoch  kafka.LeaderEpoch
 	open       map[kafka.ProducerID]kafka.ProducerEpoch
 	ledger     *cut.Ledger // only for __transaction_state
 
-	// matched is the last leader epoch in which the source's log was seen to begin with this one.
+	// matched is the leader epoch in which the source's log was proved to begin with this one, or
+	// -1. proof.go has the rules.
 	matched kafka.LeaderEpoch
+	atEnd   bool  // the next attempt at a proof only asks whether the source reaches the end
 	whole   bool  // it has reached the source's end in this process
 	pass    *pass // nil once a point has judged it, and after a restart
 }
@@ -63,7 +69,7 @@ func newCopy(topic string, start kafka.Offset) *logCopy {
 func resumeCopy(l backup.Log, at archive.Cursor) *logCopy {
 	c := &logCopy{
 		Cursor: at, chain: &archive.Chain{Topic: l.Topic, Last: l.Last}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
-		open: map[kafka.ProducerID]kafka.ProducerEpoch{}, matched: kafka.NoLeaderEpoch,
+		open: map[kafka.ProducerID]kafka.ProducerEpoch{}, matched: kafka.NoLeaderEpoch, saved: l.End - at.Unsaved,
 	}
 	for _, o := range l.Open {
 		c.open[o.Producer] = o.Epoch
@@ -90,7 +96,7 @@ func (c *logCopy) takesGaps(leader kafka.LeaderEpoch) bool {
 
 // add notes the next batch. It returns the highest producer ID that the batch names.
 func (c *logCopy) add(b record.Batch) kafka.ProducerID {
-	c.end, c.lastEpoch = b.NextOffset(), b.PartitionLeaderEpoch()
+	c.end, c.lastEpoch, c.LastBatch = b.NextOffset(), b.PartitionLeaderEpoch(), archive.Fingerprint(b)
 	c.Bytes += int64(len(b))
 	if c.pass != nil {
 		c.pass.digest += b.Digest()
@@ -130,6 +136,7 @@ func (c *logCopy) describe(p *partition) (backup.Log, archive.Cursor) {
 		}
 	}
 	at := c.Cursor
+	at.Unsaved = c.end - c.saved
 	if p.doubts(c) {
 		at.Stopped = cmp.Or(at.Stopped, stoppedByTime)
 	}

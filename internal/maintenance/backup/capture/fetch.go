@@ -11,7 +11,6 @@ import (
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -19,7 +18,6 @@ import (
 // The values are guesses.
 const (
 	responseBytes      = 8 << 20
-	fetchesAtOnce      = 4
 	partitionsPerFetch = 1000
 	fetchWait          = 500 * time.Millisecond
 	shortestPause      = 100 * time.Millisecond
@@ -33,47 +31,40 @@ type schedule struct {
 	pause  time.Duration
 	served int64 // the last round in which it had its turn
 	moved  int64 // and in which it got records
+	turns  int   // since an awaited partition last got records
 	// halvings shrinks its fetches. Kafka drops a read from remote storage that takes too long.
 	halvings int
 	// nextsTurn alternates, because a request can name a partition only once.
 	nextsTurn bool
 }
 
-// round is one Fetch to each leader.
+// round sends the fetches that are due, and takes the responses that have come.
 type round struct {
 	*runner
 	attempt *attempt // nil between the points
-	sent    time.Time
-	asked   map[*partition]*logCopy
+	began   time.Time
 
-	bytes      int64
+	bytes      int64 // that were copied
+	received   int64 // also counts the proofs
 	throttle   time.Duration
 	outOfRange []*partition
+	refused    map[*partition]question // of those
 }
 
 // fetch runs a round for those of some partitions that are due.
 func (r *runner) fetch(some []*partition, a *attempt) error {
 	r.rounds++
-	d := &round{runner: r, attempt: a, sent: r.rt.Now(), asked: map[*partition]*logCopy{}}
-	q := backup.NewQueue(r.rt, fetchesAtOnce)
-	for i, led := range r.byLeader(d.choose(some)) {
-		if led == nil {
-			continue
-		}
-		led = led[:min(len(led), partitionsPerFetch)]
-		req, address := d.request(led), r.brokers[i].Address
-		var resp *kmsg.FetchResponse
-		var err error
-		q.Add(func() { resp, err = request[*kmsg.FetchResponse](&r.source, address, req, requestTimeout) }, func() error {
-			d.takeResponse(led, resp, err)
-			return r.writer.Err()
-		})
+	d := &round{runner: r, attempt: a, began: r.rt.Now(), refused: map[*partition]question{}}
+	d.launch(d.choose(some))
+	landed := r.takeLanded()
+	for _, f := range landed {
+		d.takeResponse(f)
 	}
-	if err := q.Wait(); err != nil {
+	if err := r.writer.Err(); err != nil {
 		return err
 	}
 	d.findStarts()
-	if r.o.Copied != nil && len(d.asked) > 0 {
+	if r.o.Copied != nil && landed != nil {
 		r.o.Copied(d.bytes, r.offsetsBehind())
 	}
 	r.rt.Sleep(d.pauseAfter())
@@ -83,36 +74,41 @@ func (r *runner) fetch(some []*partition, a *attempt) error {
 // choose returns the partitions that are due, with those first that have waited longest.
 func (d *round) choose(some []*partition) (due []*partition) {
 	for _, p := range some {
-		renews := p.next != nil && d.attempt == nil
-		switch stopped := p.current.Stopped != ""; {
-		case d.sent.Before(p.due), stopped && !renews:
-			continue
-		case renews && (stopped || p.nextsTurn):
-			d.asked[p] = p.next
-		default:
-			d.asked[p] = p.current
+		if !d.began.Before(p.due) && d.copyToFetch(p) != nil {
+			due = append(due, p)
 		}
-		due = append(due, p)
 	}
 	slices.SortStableFunc(due, func(a, b *partition) int { return cmp.Compare(a.served, b.served) })
 	return due
 }
 
-func (d *round) request(led []*partition) *kmsg.FetchRequest {
+// copyToFetch returns nil if no copy of a partition can go on.
+func (d *round) copyToFetch(p *partition) *logCopy {
+	renews := p.next != nil && d.attempt == nil
+	switch stopped := p.current.Stopped != ""; {
+	case renews && (stopped || p.nextsTurn):
+		return p.next
+	case stopped:
+		return nil
+	}
+	return p.current
+}
+
+func (d *round) request(f *flight) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.SessionEpoch, req.MinBytes, req.MaxBytes = -1, -1, 1, responseBytes
 	if limit := d.o.BytesPerSecond; limit > 0 {
 		req.MaxBytes = int32(min(responseBytes, limit/int64(len(d.brokers))+1))
 	}
 	// A pack with several partitions can be restored with several requests at a time.
-	share := int32(responseBytes / min(len(led), 8))
-	for _, p := range led {
+	share := int32(responseBytes / min(len(f.led), 8))
+	for _, p := range f.led {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].TopicID != p.id.TopicID {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.id.TopicID})
 		}
-		c, t, q := d.asked[p], &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
+		c, t, q := f.asked[p].copy, &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
 		q.Partition, q.CurrentLeaderEpoch, q.PartitionMaxBytes = p.id.Partition, int32(p.leader.Epoch), min(share, responseBytes>>p.halvings)
-		q.FetchOffset, q.LastFetchedEpoch = c.end, int32(c.lastEpoch)
+		q.FetchOffset, q.LastFetchedEpoch = f.asked[p].from, int32(c.lastEpoch)
 		t.Partitions = append(t.Partitions, q)
 		if c.end < p.sourceEnd { // the records may have to come from a disk, or from remote storage
 			req.MaxWaitMillis = int32(fetchWait.Milliseconds())
@@ -121,7 +117,9 @@ func (d *round) request(led []*partition) *kmsg.FetchRequest {
 	return req
 }
 
-func (d *round) takeResponse(led []*partition, resp *kmsg.FetchResponse, failure error) {
+func (d *round) takeResponse(f *flight) {
+	d.noteConnections(f.broker.ID, f.broker.Address)
+	resp, failure := f.resp, f.err
 	answers := map[kafka.TopicIDPartition]*kmsg.FetchResponseTopicPartition{}
 	if failure == nil {
 		failure = kerr.ForCode(resp.ErrorCode)
@@ -136,13 +134,16 @@ func (d *round) takeResponse(led []*partition, resp *kmsg.FetchResponse, failure
 		}
 	}
 	now := d.rt.Now()
-	for i, p := range led {
-		c, err := d.asked[p], cmp.Or(failure, errNotAnswered)
-		end := c.end
-		if q := answers[p.id]; q != nil {
-			err = d.take(p, c, q, now)
+	for i, p := range f.led {
+		if d.isStale(f, p) {
+			continue
 		}
-		unserved := err == nil && c.end == end && end < p.sourceEnd && answers[p.id].ErrorCode == 0
+		c, end, err := f.asked[p].copy, f.asked[p].end, cmp.Or(failure, errNotAnswered)
+		if q := answers[p.id]; q != nil {
+			err = d.take(f, p, q, now)
+		}
+		needsMore := end < p.sourceEnd || !p.hasProved(c)
+		unserved := err == nil && needsMore && p.moved != d.rounds && answers[p.id].ErrorCode == 0
 		if crowdedOut := unserved && i > 0; !crowdedOut {
 			p.noteTurn(d.rounds, unserved)
 		}
@@ -156,7 +157,7 @@ func (d *round) takeResponse(led []*partition, resp *kmsg.FetchResponse, failure
 
 func (p *partition) noteTurn(round int64, inVain bool) {
 	const mostHalvings = 4
-	p.served, p.nextsTurn = round, !p.nextsTurn
+	p.served, p.turns, p.nextsTurn = round, p.turns+1, !p.nextsTurn
 	if inVain {
 		p.halvings = min(p.halvings+1, mostHalvings)
 	}
@@ -168,7 +169,7 @@ func (p *partition) reschedule(now time.Time, grown bool) {
 		p.pause = shortestPause
 	}
 	p.problem, p.due = "", now.Add(p.pause)
-	if p.next != nil || p.current.end < p.sourceEnd {
+	if p.next != nil || p.current.end < p.sourceEnd || !p.hasProved(p.current) {
 		p.due = now
 	} else {
 		p.halvings = 0
@@ -176,10 +177,12 @@ func (p *partition) reschedule(now time.Time, grown bool) {
 }
 
 // take applies the response for one partition.
-func (d *round) take(p *partition, c *logCopy, q *kmsg.FetchResponseTopicPartition, now time.Time) error {
+func (d *round) take(f *flight, p *partition, q *kmsg.FetchResponseTopicPartition, now time.Time) error {
+	asked := f.asked[p]
+	c, batches := asked.copy, q.RecordBatches
 	switch {
 	case q.ErrorCode == kerr.OffsetOutOfRange.Code:
-		d.outOfRange = append(d.outOfRange, p)
+		d.outOfRange, d.refused[p] = append(d.outOfRange, p), asked
 		return nil
 	case q.ErrorCode != 0:
 		return kerr.ForCode(q.ErrorCode)
@@ -187,8 +190,18 @@ func (d *round) take(p *partition, c *logCopy, q *kmsg.FetchResponseTopicPartiti
 		c.Stopped = stoppedByFork
 		return nil
 	}
+	d.received += int64(len(batches))
+	if asked.proves {
+		var proved bool
+		if batches, proved = asked.prove(q); !proved {
+			return nil
+		}
+		if asked.from < asked.end {
+			p.moved = d.rounds
+		}
+	}
 	c.matched, c.Began, p.sourceEnd = p.leader.Epoch, cmp.Or(c.Began, now.UnixMilli()), q.HighWatermark
-	if err := d.takeBatches(p, c, q.RecordBatches, now); err != nil {
+	if err := d.takeBatches(p, c, batches, f.sent, now); err != nil {
 		return err
 	}
 	if c.end >= q.HighWatermark && !c.whole {
@@ -197,10 +210,10 @@ func (d *round) take(p *partition, c *logCopy, q *kmsg.FetchResponseTopicPartiti
 	return nil
 }
 
-func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, now time.Time) error {
+func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, sent, now time.Time) error {
 	begins, lane := c.empty() && len(batches) > 0, p.lane()
 	if begins {
-		c.whole, c.pass = false, &pass{leader: p.leader.Epoch, began: d.sent, retention: p.policy.DeleteRetentionMs, digest: uint64(p.leader.Epoch)}
+		c.whole, c.pass = false, &pass{leader: p.leader.Epoch, began: sent, retention: p.policy.DeleteRetentionMs, digest: uint64(p.leader.Epoch)}
 	}
 	for d.attempt == nil || c.end < d.attempt.endOf(p).offset {
 		b, rest, err := record.Next(batches)
@@ -250,13 +263,13 @@ func (d *round) findStarts() {
 	for _, p := range d.outOfRange {
 		switch start, found := starts[p]; {
 		case !found:
-		case start.offset <= d.asked[p].end:
-			d.asked[p].Stopped = stoppedByFork
+		case start.offset <= d.refused[p].from:
+			d.refused[p].copy.Stopped = stoppedByFork
 		case d.attempt != nil:
 			d.attempt.abandon(p, "the source has deleted records while the point was being completed")
 		default:
-			p.followStart(d.asked[p], start.offset)
-			p.due = d.sent
+			p.restart(d.refused[p].copy, start.offset)
+			p.due = d.began
 		}
 	}
 }
@@ -264,9 +277,9 @@ func (d *round) findStarts() {
 func (d *round) pauseAfter() time.Duration {
 	pause := d.throttle
 	if limit := d.o.BytesPerSecond; limit > 0 {
-		pause = max(pause, time.Duration(float64(d.bytes)/float64(limit)*float64(time.Second))-d.rt.Now().Sub(d.sent))
+		pause = max(pause, time.Duration(float64(d.received)/float64(limit)*float64(time.Second))-d.rt.Now().Sub(d.began))
 	}
-	if d.bytes == 0 {
+	if d.received == 0 && len(d.flights) == 0 {
 		pause = max(pause, shortestPause/2)
 	}
 	return pause

@@ -108,9 +108,10 @@ func (p *partition) giveUp(why string) { p.behind, p.wasBehind = why, true }
 // reach copies until each partition has its goal, or is given up.
 func (r *runner) reach(goals map[*partition]position, a *attempt) error {
 	saved := r.rt.Now()
-	stall := stall{goals: goals, since: saved, round: r.rounds}
+	stall := stall{goals: goals, since: saved}
 	for p, goal := range goals { // in any order
 		p.problem, p.sourceEnd, p.due = "", goal.offset, saved
+		p.turns = 0
 	}
 	awaited := func(p *partition) bool {
 		goal, has := goals[p]
@@ -146,20 +147,22 @@ func (r *runner) reach(goals map[*partition]position, a *attempt) error {
 type stall struct {
 	goals map[*partition]position
 	since time.Time
-	round int64
 }
 
 // giveUpStalled waits for as long as any partition moves, because they may share a slow disk.
 func (r *runner) giveUpStalled(awaited []*partition, s *stall) {
 	const turns = 3 // a single round may take long, as under a quota
 	if slices.ContainsFunc(awaited, func(p *partition) bool { return p.moved == r.rounds }) {
-		s.since, s.round = r.rt.Now(), r.rounds
+		s.since = r.rt.Now()
+		for _, p := range awaited {
+			p.turns = 0
+		}
 	}
 	if r.rt.Now().Sub(s.since) < 2*r.o.Patience {
 		return
 	}
 	for _, p := range awaited {
-		if p.served > s.round+turns && !p.has(s.goals[p]) {
+		if p.turns > turns && !p.has(s.goals[p]) {
 			p.giveUp(cmp.Or(p.problem, "the leader sends no records"))
 		}
 	}

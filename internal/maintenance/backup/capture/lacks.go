@@ -15,6 +15,9 @@ const (
 	partitionsBehind = "These partitions have an older state, or only a part of one (%s). Their transactions may be torn, and groups may be ahead of their output there."
 	expiredRecords   = "The source has deleted these records before they were copied."
 	deletedTopics    = "These topics were deleted while the point was being completed, so their configs are missing."
+	forkedLogs       = "The source has lost or replaced records of these partitions. " + restoreDropped
+	deletedLogs      = "The source has deleted these partitions or their records, and perhaps later ones that were not copied. " + restoreDropped
+	restoreDropped   = "This is the last point with the offsets that were copied. Restore them with --topic and --dropped."
 	unreadableTopics = "These topics are missing. The login needs Read on them."
 	omittedTopics    = "These topics are left out by the choice of topics. Transactions that also wrote to them lack those records."
 	noDecisions      = "Transactions may be torn, because the backup can't read __transaction_state. The login needs Read on that topic."

@@ -26,6 +26,7 @@ type partition struct {
 	failedCopies  int             // in a row
 	renewAt       time.Time       // when the next one may begin
 	skipped       [2]kafka.Offset // the offsets that have expired since the last point, uncopied
+	dropped       []droppedCopy   // since the last point
 
 	sourceEnd kafka.Offset
 	schedule
@@ -99,7 +100,10 @@ func (p *partition) renew(now time.Time) (why string) {
 	case p.next != nil && p.next.Stopped != "":
 		p.dropNext(now)
 	case p.next != nil && p.next.whole:
-		p.noteSkipped(p.next.start)
+		p.retire(p.next.start)
+		if p.current.Stopped != stoppedByFork {
+			p.next.saved = min(max(p.next.saved, p.current.saved), p.next.end)
+		}
 		p.current, p.next, p.failedCopies = p.next, nil, 0
 	}
 	why = p.whyRenew(now)
@@ -115,7 +119,7 @@ func (p *partition) dropNext(now time.Time) {
 	if p.failedCopies >= quickCopies {
 		p.renewAt = now.Add(time.Minute << min(p.failedCopies-quickCopies, 6))
 	}
-	if p.current.Stopped != "" {
+	if p.current.Stopped != "" && p.current.Stopped != stoppedByFork { // the next point must name a fork
 		p.current.Stopped = p.next.Stopped
 	}
 	p.next = nil
@@ -134,12 +138,19 @@ func (p *partition) whyRenew(now time.Time) string {
 
 // followStart moves a copy's start up to the source's log start.
 func (p *partition) followStart(c *logCopy, start kafka.Offset) {
-	if start <= c.end {
-		c.start = max(c.start, start)
-		return
+	switch {
+	case c.Stopped == stoppedByFork: // that is the start of another log
+	case start <= c.end:
+		c.start = max(c.start, min(start, c.saved))
+	default:
+		p.restart(c, start)
 	}
+}
+
+// restart empties a copy, because the source has deleted all its records.
+func (p *partition) restart(c *logCopy, start kafka.Offset) {
 	if c == p.current {
-		p.noteSkipped(start)
+		p.retire(start)
 	}
 	kept := archive.Cursor{Began: c.Began, FirstBytes: min(c.FirstBytes, 1)}
 	*c = *newCopy(p.topic, start)
@@ -187,6 +198,7 @@ func (p *partition) fail(now time.Time, err error) {
 		p.problemSince = now
 	}
 	p.problem, p.due = err.Error(), now.Add(retryAfter)
+	p.forgetProofs()
 }
 
 // isHopeless reports whether a point should stop waiting for the partition.

@@ -156,13 +156,38 @@ func (r *runner) noteEnds(a *attempt, pause time.Duration) (err error) {
 	if a.ceilings, err = r.noteOffsets(describe.Latest, ofTransactions); err != nil {
 		return err
 	}
-	if a.ends, err = r.noteOffsets(describe.Latest, ofOthers); err != nil {
+	if a.ends, err = r.noteOtherEnds(); err != nil {
 		return err
 	}
 	r.closed = true
 	last, err := r.noteOffsets(describe.Latest, ofTransactions)
 	maps.Copy(a.ends, last)
 	return err
+}
+
+// noteOtherEnds begins with the topics in which applications keep their progress. That is written
+// after the output, so the output is below the ends that are noted later.
+func (r *runner) noteOtherEnds() (map[*partition]position, error) {
+	named := func(p *partition) bool { return r.o.Progress != nil && r.o.Progress(p.topic) }
+	compacted := func(p *partition) bool { return p.policy.Compacts && !kafka.IsInternalTopic(p.topic) }
+	ends := map[*partition]position{}
+	note := func(only func(*partition) bool) error {
+		found, err := r.noteOffsets(describe.Latest, func(p *partition) bool {
+			_, noted := ends[p]
+			return !noted && ofOthers(p) && only(p)
+		})
+		maps.Copy(ends, found)
+		return err
+	}
+	for _, early := range []func(*partition) bool{named, compacted} {
+		if !slices.ContainsFunc(r.partitions, early) {
+			continue
+		}
+		if err := note(early); err != nil {
+			return nil, err
+		}
+	}
+	return ends, note(anyPartition)
 }
 
 func (r *runner) holdDecisions(hold bool) {
@@ -238,7 +263,11 @@ func (r *runner) assemble(a *attempt) (*archive.State, error) {
 			more = append(more, backup.Lack{Kind: backup.Torn, Text: polledOffsets})
 		}
 	}
-	state.Lacks, state.Skipped = slices.Concat(r.lacksOfPartitions(state.Skipped), a.lacks, more, lacks), nil
+	state.Lacks = slices.Concat(r.lacksOfPartitions(state.Skipped), state.Notices, a.lacks, more, lacks)
+	state.Skipped, state.Notices = nil, nil
+	for i := range state.Cursors {
+		state.Cursors[i].Unsaved = 0
+	}
 	return state, nil
 }
 
@@ -289,10 +318,12 @@ func (r *runner) commit(state *archive.State) error {
 	if err := r.writer.CommitPoint(state); err != nil {
 		return err
 	}
-	r.o.Full, r.hasPoint, r.skipped = false, true, nil
+	r.o.Full, r.hasPoint = false, true
+	r.skipped, r.dropped, r.notices, r.departed = nil, nil, nil, nil
 	r.beginCheck(state.ID)
 	for _, p := range r.partitions {
 		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}
+		p.current.saved, p.dropped = p.current.end, nil
 		if p.behind == "" && p.current.whole {
 			p.current.pass = nil
 		}

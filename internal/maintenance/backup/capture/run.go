@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
@@ -26,6 +24,12 @@ type Options struct {
 	Run string
 	// Topics chooses among the topics that aren't internal. nil takes all.
 	Topics func(string) bool
+	// Progress chooses topics whose ends are noted before all others. It may be nil.
+	Progress func(string) bool
+	// Connections counts the connections that Network has opened to an address. It may be nil.
+	Connections func(address string) int64
+	// Parallelism is how many brokers are fetched from at a time. 0 means DefaultParallelism.
+	Parallelism int
 	// NeedsTopic refuses a point for which Topics has chosen none. It would displace the good ones.
 	NeedsTopic     bool
 	Interval       time.Duration // 0 means a minute
@@ -50,9 +54,13 @@ type runner struct {
 	o   Options
 	ctx context.Context
 	source
-	refreshed  time.Time
-	lastOffset kafka.Offset    // of the source's metadata, also from an earlier run
-	unheard    map[string]bool // the brokers that have been silent during an attempt
+	refreshed   time.Time
+	lastOffset  kafka.Offset     // of the source's metadata, also from an earlier run
+	unheard     map[string]bool  // the brokers that have been silent during an attempt
+	lastCluster string           // of the last view or state
+	term        int64            // as in archive.State
+	connections map[string]int64 // by address, when they were last counted
+	flights     []*flight
 
 	store    *archive.Store
 	writer   *archive.Writer
@@ -72,6 +80,10 @@ type runner struct {
 	highestProducer kafka.ProducerID
 	transactional   bool
 	skipped         []string
+	dropped         []backup.Log
+	notices         []backup.Lack
+
+	departed []*partition // since the last point
 }
 
 // failuresOfOnce is how many errors end a run with Once. It is a guess.
@@ -87,6 +99,7 @@ func Run(ctx context.Context, o Options) error {
 	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
 	defer r.writer.Close()
 	defer r.cancelCheck()
+	defer r.awaitFlights()
 
 	var due time.Time
 	for failures := 0; ctx.Err() == nil; {
@@ -140,6 +153,7 @@ func (r *runner) pauseAfter(err error, failures int) {
 func open(ctx context.Context, o Options) (*runner, error) {
 	o.Interval, o.Patience = cmp.Or(o.Interval, time.Minute), cmp.Or(o.Patience, 15*time.Second)
 	r := &runner{o: o, ctx: ctx, source: source{net: o.Network, rt: o.Store.Runtime, bootstrap: o.Bootstrap}, unheard: map[string]bool{}}
+	r.o.Parallelism, r.connections = cmp.Or(o.Parallelism, DefaultParallelism), map[string]int64{}
 	if err := r.refresh(); err != nil {
 		return nil, err
 	}
@@ -147,10 +161,11 @@ func open(ctx context.Context, o Options) (*runner, error) {
 	if err != nil {
 		return nil, err
 	}
-	if clusters != nil && !slices.Contains(clusters, r.cluster) {
-		return nil, fmt.Errorf("the store has the backup of cluster %s, but this is cluster %s: %w", strings.Join(clusters, " and "), r.cluster, errOtherCluster)
+	name, err := r.chooseStore(clusters)
+	if err != nil {
+		return nil, err
 	}
-	r.store = archive.Open(o.Store, r.cluster)
+	r.store = archive.Open(o.Store, name)
 	r.writer = r.store.NewWriter(ctx, o.Run)
 	points, err := r.store.Points(ctx)
 	if err != nil || len(points) == 0 {

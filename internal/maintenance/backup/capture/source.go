@@ -70,12 +70,12 @@ func addressesOf(brokers ...[]describe.Broker) (all []string) {
 // look returns a new view. A leader has the metadata of its election. So unless a broker is silent,
 // the view names no leader that had been replaced before this call.
 func (s *source) look() (view, error) {
-	probes := map[string]probe{}
+	probes, cluster, turns := map[string]probe{}, s.cluster, 0
 	s.probe(probes, addressesOf(s.brokers, s.silent))
-	if _, err := newest(probes); err != nil {
-		s.probe(probes, s.bootstrap)
-	}
 	for {
+		if _, err := newest(probes); err != nil {
+			s.probe(probes, s.bootstrap)
+		}
 		address, err := newest(probes)
 		if err != nil {
 			return view{}, err
@@ -83,6 +83,13 @@ func (s *source) look() (view, error) {
 		v, err := s.readView(address)
 		if err != nil {
 			probes[address] = probe{err: err}
+			continue
+		}
+		if v.cluster != cluster && !slices.Contains(addressesOf(v.brokers), address) && turns < 2 {
+			turns++ // two clusters may name each other during a switch
+			// A standby names its primary's brokers. Its metadata offset isn't theirs.
+			cluster, probes = v.cluster, map[string]probe{}
+			s.probe(probes, addressesOf(v.brokers))
 			continue
 		}
 		s.probe(probes, addressesOf(v.brokers))

@@ -2,7 +2,6 @@ package capture
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,17 +13,23 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/backup/settings"
 )
 
-var errOtherCluster = errors.New("give each cluster a store of its own")
-
 // resume goes on from the newest state in the store.
 func (r *runner) resume() error {
 	state, err := r.writer.Resume(r.o.Log)
 	if err != nil {
 		return err
 	}
+	r.lastCluster, r.term = cmp.Or(state.Cluster, r.store.Cluster()), state.Term
 	if r.o.Full {
 		state = new(archive.State)
 		r.writer.BeginFull()
+	}
+	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
+		return err
+	}
+	r.dropped, r.notices, r.departed = nil, state.Notices, nil
+	if state.Notices != nil { // otherwise a point has named them
+		r.dropped = state.Dropped
 	}
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
@@ -53,7 +58,7 @@ func idOf(l *backup.Log) kafka.TopicIDPartition {
 // state describes the copies as they are now.
 func (r *runner) state() *archive.State {
 	r.writer.Flush()
-	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Skipped: slices.Clone(r.skipped)}
+	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Term: r.term}
 	s.Summary, s.HighestProducer, s.Catalog.Topics = r.summary(), r.highestProducer, r.chosen
 	for _, p := range r.partitions {
 		log, cursor := p.current.describe(p)
@@ -62,10 +67,8 @@ func (r *runner) state() *archive.State {
 			log, cursor := p.next.describe(p)
 			s.Renewals = append(s.Renewals, archive.Renewal{Log: log, Cursor: cursor})
 		}
-		if p.skipped[1] > 0 {
-			s.Skipped = append(s.Skipped, p.describeSkipped())
-		}
 	}
+	r.describeDropped(s)
 	return s
 }
 
@@ -95,22 +98,29 @@ func (r *runner) refresh() error {
 	if err = cmp.Or(r.ctx.Err(), err); err != nil {
 		return err
 	}
+	if err := r.followSwitch(&v); err != nil {
+		return err
+	}
 	if err := r.addHidden(&v, r.chosen); err != nil {
 		return err
 	}
 	if err := r.checkHistory(&v); err != nil {
 		return err
 	}
-	r.view, r.refreshed, r.lastOffset = v, r.rt.Now(), v.offset
+	r.view, r.refreshed, r.lastOffset, r.lastCluster = v, r.rt.Now(), v.offset, v.cluster
 	for _, b := range v.silent {
 		r.unheard[fmt.Sprintf("broker %d at %s", b.ID, b.Address)] = true
 	}
-	known := r.byID
+	known, before := r.byID, r.partitions
 	r.chosen, r.partitions, r.byID = nil, nil, make(map[kafka.TopicIDPartition]*partition, len(known))
 	for _, t := range v.topics {
 		if r.takes(t.Name, known[kafka.TopicIDPartition{TopicID: t.ID}] != nil) {
 			r.choose(t, known)
 		}
+	}
+	r.noteDeleted(before)
+	for _, b := range v.brokers {
+		r.noteConnections(b.ID, b.Address)
 	}
 	return nil
 }
@@ -156,9 +166,6 @@ func (r *runner) choose(t describe.Topic, known map[kafka.TopicIDPartition]*part
 // checkHistory refuses a view that doesn't follow the last one. A cluster that was formatted again
 // with its old ID would otherwise add empty points, and expire would remove the good ones.
 func (r *runner) checkHistory(v *view) error {
-	if r.cluster != "" && v.cluster != r.cluster {
-		return fmt.Errorf("the brokers now belong to cluster %s instead of %s, as after a switch to a standby: %w", v.cluster, r.cluster, errOtherCluster)
-	}
 	wentBack := v.offset < r.lastOffset
 	shared := slices.ContainsFunc(v.topics, func(t describe.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
 	hadInternal := slices.ContainsFunc(r.partitions, func(p *partition) bool { return kafka.IsInternalTopic(p.topic) })

@@ -86,7 +86,7 @@ func (w *producer) add(c archive.Chunk) error {
 	})
 	w.begin(p, compression)
 	err := eachBatch(c, func(b record.Batch) error {
-		if b.Control() || w.plan.found.isAborted(p.index, b) {
+		if b.Control() || w.plan.found.isAborted(c.Log, b) {
 			return nil
 		}
 		for r, err := range b.All() {

@@ -23,10 +23,10 @@ type findings struct {
 	keyless                 bool // some record has no key
 }
 
-// writer is a producer in a partition of the original.
+// writer is a producer in a log. A point may have several dropped logs of one partition.
 type writer struct {
-	partition int32
-	producer  kafka.ProducerID
+	log      *backup.Log
+	producer kafka.ProducerID
 }
 
 // span has the base offsets of a transaction's first and last batch.
@@ -55,7 +55,7 @@ func scan(ctx context.Context, contents Contents, progress func(bytes int64)) (*
 }
 
 func (f *findings) add(log *backup.Log, b record.Batch) error {
-	w, count := writer{log.Partition, b.ProducerID()}, int64(0)
+	w, count := writer{log, b.ProducerID()}, int64(0)
 	for r, err := range b.All() {
 		switch {
 		case err != nil:
@@ -93,8 +93,8 @@ func (f *findings) end(w writer, marker record.ControlType) {
 	}
 }
 
-func (f *findings) isAborted(partition int32, b record.Batch) bool {
-	spans := f.aborted[writer{partition, b.ProducerID()}]
+func (f *findings) isAborted(log *backup.Log, b record.Batch) bool {
+	spans := f.aborted[writer{log, b.ProducerID()}]
 	i, _ := slices.BinarySearchFunc(spans, b.BaseOffset(), func(s span, o kafka.Offset) int { return cmp.Compare(s.last, o) })
 	return b.Transactional() && i < len(spans) && spans[i].first <= b.BaseOffset()
 }
