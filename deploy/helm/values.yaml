@@ -57,6 +57,7 @@ backup:
   expire:
     keep: "" # such as 7d; without it, points stay for ever
     schedule: "@daily"
+    extraArgs: [] # such as --keep-daily=1y
     # For credentials that may delete. The defaults are those of the backup.
     secret: ""
     serviceAccountAnnotations: {}

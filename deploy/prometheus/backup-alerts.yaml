@@ -61,6 +61,25 @@ groups:
           action: "Find the point with the lack forked in highwater backup list --limit 100, and restore those records before it expires."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
 
+      - alert: HighwaterBackupLostObjects
+        expr: |
+          (highwater_backup_lost_objects_total > 0 unless highwater_backup_lost_objects_total == last_over_time(highwater_backup_lost_objects_total[1d] offset 1h))
+          or (highwater_backup_lost_objects_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
+        labels: {severity: critical}
+        annotations:
+          summary: "The store of the backup on {{ $labels.instance }} has lost objects."
+          action: "Read the backup's log, and remove the cause. It copies again what the cluster still has, but earlier points stay damaged."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
+
+      - alert: HighwaterBackupUnchecked
+        expr: highwater_backup_check_age_seconds > 2 * (highwater_backup_check_interval_seconds > 0) + 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup on {{ $labels.instance }} hasn't read its objects through for a long time."
+          action: "Read its log, and run highwater backup verify. A restart begins the check again."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/backup.md
+
       # These lacks may be known and accepted, so only more of them are news.
       - alert: HighwaterBackupLacksMore
         expr: highwater_backup_lacks{kind=~"denied|torn"} > on (job, kind) group_left () max by (job, kind) (max_over_time(highwater_backup_lacks[1d] offset 1h))

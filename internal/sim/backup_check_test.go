@@ -174,6 +174,9 @@ func (s *backupScript) checkAll() {
 		p := s.points[id]
 		s.Log("checking point %s: %+v", id, p.Logs)
 		stats["points"]++
+		if slices.ContainsFunc(p.Layers, func(l backup.Layer) bool { return l.Level > 0 }) {
+			stats["points with merged layers"]++
+		}
 		if p.Has(backup.Behind) {
 			stats["points behind"]++
 		}

@@ -6,6 +6,7 @@ func backupMutants(caughtBy mutantAdder) {
 		point     = "maintenance/backup/capture/point.go"
 		fetch     = "maintenance/backup/capture/fetch.go"
 		partition = "maintenance/backup/capture/partition.go"
+		needs     = "maintenance/backup/archive/needs.go"
 		expire    = "maintenance/backup/archive/expire.go"
 	)
 	f := caughtBy(backUp)
@@ -16,7 +17,10 @@ func backupMutants(caughtBy mutantAdder) {
 	f("gap", "B4: a gap stops a copy", fetch, "return stoppedByGap", "c.pass = &pass{retention: 1<<63 - 1}")
 	f("slow-pass", "B4: so does a slow first pass", partition, "return tooSlow && ", "return false && tooSlow && ")
 	f("fork", "B8: a point names a truncation", "maintenance/backup/capture/dropped.go", "p.drop(backup.Forked)", "")
-	f("needed", "B6: a pack stays while a point needs it", expire, "e.needed[x.Packs[s.Pack].Name] = true", "_ = s")
+	f("needed", "B6: a pack stays while a point needs it", needs, "n.needed[p.Name] = true", "")
+	f("needed-1", "B6: also in format 1", needs, "n.needed[x.Packs[number].Name] = true", "")
+	f("covered", "B6: a parent below the horizon says nothing about its child", needs, "case n.covered[s.Parent]:", "case true:")
+	f("order", "B4: a merge keeps the order of a log", "maintenance/backup/archive/merge_plan.go", "return all[:first], all[last+1:]", "return all[last+1:], all[:first]")
 	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")
-	f("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "if horizon > w.base {", "if horizon < 0 {")
+	f("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "case is.horizon > w.base:", "case false:")
 }

@@ -20,7 +20,8 @@ import (
 // TestBackup backs up the applications of TestCut, while the backup, its store and the brokers
 // fail, the cleaner works, and points expire. backup_check_test.go has the rules.
 func TestBackup(t *testing.T) {
-	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copies dropped", "copying a partition again")
+	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copies dropped", "points with merged layers", "points thinned out", "read all objects of a point through",
+		"copying a partition again")
 	if all, unchecked := stats["points"], stats["points that may be torn"]; all > 100 && unchecked > all/10 {
 		t.Errorf("%d of %d points say that they may be torn", unchecked, all)
 	}
@@ -45,6 +46,7 @@ type backupScript struct {
 	runs    map[string]*backupProcess
 
 	storeFails, crashes, slowRequests bool
+	format                            int // of the store, before any upgrade
 	fetchBytes                        int32
 	rivals                            bool // two runs and two expiries work at the same time
 	ending                            bool
@@ -63,6 +65,10 @@ func backUp(w *World) (*RaftCluster, error) {
 	if d.oneIn(2) {
 		s.key = make([]byte, 32)
 	}
+	s.format = archive.NewestFormat
+	if d.oneIn(3) {
+		s.format = archive.FirstFormat
+	}
 	return g.c, d.play(s.script)
 }
 
@@ -79,6 +85,7 @@ func (s *backupScript) script() {
 	}
 	s.After(s.upTo(4*time.Second), func() { s.repeat(7*time.Second, s.strikeSource) })
 	s.repeat(10*time.Second, s.readListed)
+	s.After(s.upTo(8*time.Second), func() { s.repeat(40*time.Second, s.upgrade) })
 	s.sleep(11 * time.Second)
 
 	s.ending, s.paused = true, true
@@ -296,8 +303,9 @@ func (s *backupScript) run(once bool) error {
 	p.Info("runs", once)
 	o := capture.Options{
 		Store: p.store(), Network: p, Log: p, Run: p.name, Once: once, Interval: s.upTo(3 * time.Second), Patience: 2 * time.Second,
-		PackBytes: 1000 << s.rand.IntN(4), IndexSlices: 15 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
+		PackBytes: 1000 << s.rand.IntN(8), IndexSlices: 3 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
 	}
+	o.NewFormat, o.CheckEvery = s.format, s.upTo(4*time.Second)
 	o.Parallelism = 1 + s.rand.IntN(4)
 	started := p.Now()
 	var last *restoredPoint
@@ -321,13 +329,28 @@ func (s *backupScript) run(once bool) error {
 	return err
 }
 
+// upgrade makes the runs drop their work, as a rival does.
+func (s *backupScript) upgrade() {
+	if s.format == archive.FirstFormat && s.rivals {
+		p := s.newProcess("upgrade")
+		_ = archive.Open(p.store(), s.east.c.id()).Upgrade(p.ctx) // it may be interrupted
+	}
+}
+
 func (s *backupScript) expire(keep time.Duration) {
 	p := s.newProcess("expire")
 	before := p.Now().Add(-keep)
 	if before.After(s.expiredBefore) {
 		s.expiredBefore = before
 	}
-	done, err := archive.Open(p.store(), s.east.c.id()).Expire(p.ctx, before, false)
+	rule := archive.Keep{All: before}
+	if s.format == archive.NewestFormat && keep > 0 && !s.oneIn(4) {
+		rule.Daily = before.Add(-time.Hour)
+	}
+	done, err := archive.Open(p.store(), s.east.c.id()).Expire(p.ctx, rule, false)
+	if err == nil && len(done.Kept) > 1 && done.Kept[0].Time.Before(before) && !rule.Daily.IsZero() {
+		s.east.c.Stats["points thinned out"]++
+	}
 	s.Log("expired %v and %d objects: %v", done.Points, done.Objects, err)
 	s.east.c.Stats["points expired"] += len(done.Points)
 	require(err == nil || keep > 0, "B6: the last expiry has failed: %v", err)

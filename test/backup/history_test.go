@@ -53,3 +53,26 @@ func TestSwitchAndSwitchBack(t *testing.T) {
 	}
 	restoredFrom(t, store).expect("orders", "a", "b", "b")
 }
+
+// The backup has a record that the promoted standby lacks. It copies only what follows the fork.
+func TestPromotionNeedsNoFullCopy(t *testing.T) {
+	t.Parallel()
+	east, west, store := startSite(t, 1, peer.Options{}), startSite(t, 1, peer.Options{ID: 11}), newStore(t)
+	east.create("orders", 1)
+	east.Produce("orders", 0, "a")
+	west.Await("standby follow --yes --source "+east.Servers(), 0, "is the standby")
+	west.Await("standby status", 0, "at least 0 records", "took in the last")
+	east.Run("backup run --once --strict"+store, 0)
+	west.Stop()
+	east.Produce("orders", 0, "lost", "lost")
+	east.Run("backup run --once --strict"+store, 0)
+	east.Kill()
+	west.Start()
+	west.Await("standby promote --yes", 0, "is the primary")
+	west.Await("get-offsets --topic orders", 0, "orders:0:1")
+	west.Run("backup run --once"+store, 0, "Copied 0 B", "forked: ", "orders-0 (offsets 0 to 2)")
+	west.Produce("orders", 0, "b")
+	west.Run("backup run --once --strict"+store, 0)
+	peer.Run(t, "backup expire --keep 1ms"+store, 0)
+	restoredFrom(t, store).expect("orders", "a", "b")
+}

@@ -143,7 +143,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
-      {{- $pod := dict "top" . "component" "expire" "args" (list "expire" "--keep" $expire.keep) "secret" (default $b.secret $expire.secret) }}
+      {{- $pod := dict "top" . "component" "expire" "args" (concat (list "expire" "--keep" $expire.keep) (default list $expire.extraArgs)) "secret" (default $b.secret $expire.secret) }}
       template: {{- include "highwater.backupPod" $pod | nindent 8 }}
 {{- end }}
 {{- if .Values.metrics.podMonitor.enabled }}

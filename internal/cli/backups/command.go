@@ -22,6 +22,7 @@ const about = `Backs up a cluster of Highwater or Kafka, and restores it as it w
   highwater backup verify  --store URL                                read a point through
   highwater backup restore --store URL --bootstrap-server HOST:PORT   restore a cluster, or one topic
   highwater backup expire  --store URL --keep 7d                      remove old points
+  highwater backup upgrade --store URL                                give a store of release 0.5.0 the new format
 
 A URL is file:///DIRECTORY or s3://BUCKET/PREFIX. highwater backup COMMAND --help shows the options.`
 
@@ -35,6 +36,7 @@ type command struct {
 	resume string
 
 	where        storeOptions
+	parallelism  int // set by findStore
 	verbose      *tool.Option
 	dryRunOption *tool.Option // nil if the command has none
 	repeatable   []*tool.Option
@@ -47,6 +49,7 @@ type command struct {
 func Run(e *tool.Env) int {
 	commands := map[string]func(*command) error{
 		"run": runCommand, "list": listCommand, "verify": verifyCommand, "restore": restoreCommand, "expire": expireCommand,
+		"upgrade": upgradeCommand,
 	}
 	if len(e.Args) == 0 || commands[e.Args[0]] == nil {
 		if len(e.Args) > 0 && e.Args[0] != "--help" {

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -13,12 +14,16 @@ const aboutExpire = `Removes old points, and the objects that no other point nee
 
   highwater backup expire --store s3://backups/east --keep 7d --dry-run
   highwater backup expire --store s3://backups/east --keep 7d
+  highwater backup expire --store s3://backups/east --keep 2d --keep-hourly 2w --keep-daily 1y
 
 It doesn't ask. It can be repeated after an interruption. The exit status is 2 for an error.
 `
 
 func expireCommand(c *command) error {
 	keepOption := c.Value("keep", "duration", "REQUIRED: Keep the points of this long a time, such as 36h, 7d or 4w.")
+	hourly := c.Value("keep-hourly", "duration", "Also keep the first point of each hour for this long.")
+	daily := c.Value("keep-daily", "duration", "Also keep the first point of each day, in UTC, for this long.")
+	unchecked := c.Flag("skip-check", "Don't read records to see that an intact point stays.")
 	dryRun := c.addDryRun("Show what would be removed, and change nothing.")
 	if err := c.parse(aboutExpire); err != nil {
 		return err
@@ -26,15 +31,24 @@ func expireCommand(c *command) error {
 	if !c.Has(keepOption) {
 		return errors.New("say how long points are kept, for example with --keep 7d")
 	}
-	keep, err := valueOf(c, keepOption, parseKeep)
-	if err != nil {
+	now := time.Now()
+	since := func(text string) (time.Time, error) {
+		d, err := parseKeep(text)
+		return now.Add(-d), err
+	}
+	keep := archive.Keep{Unchecked: c.Has(unchecked)}
+	var bad [3]error
+	keep.All, bad[0] = valueOf(c, keepOption, since)
+	keep.Hourly, bad[1] = valueOf(c, hourly, since)
+	keep.Daily, bad[2] = valueOf(c, daily, since)
+	if err := cmp.Or(bad[:]...); err != nil {
 		return err
 	}
 	if err := c.openStore(); err != nil {
 		return err
 	}
 	c.Env.Stoppable()
-	e, err := c.store.Expire(c.ctx, time.Now().Add(-keep), c.Has(dryRun))
+	e, err := c.store.Expire(c.ctx, keep, c.Has(dryRun))
 	if err != nil {
 		return err
 	}

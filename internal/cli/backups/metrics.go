@@ -19,11 +19,12 @@ import (
 
 // metrics describes a run. Anybody may read them, so they name no topics.
 type metrics struct {
-	started  time.Time
-	interval time.Duration
+	started              time.Time
+	interval, checkEvery time.Duration
 
 	point                                   atomic.Pointer[backup.Summary] // the store's newest, or nil
 	points, bytes, lag, gaps, forks, errors atomic.Int64
+	lost, checked                           atomic.Int64 // objects, and a Unix time or 0
 }
 
 var lackKinds = []backup.LackKind{backup.Behind, backup.Expired, backup.Denied, backup.Torn, backup.Omitted, backup.Forked, backup.Deleted}
@@ -66,6 +67,12 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Gauge("highwater_backup_last_point_timestamp_seconds", "Unix time of the newest point, or 0 if there is none.").Int(timestamp)
 	w.Gauge("highwater_backup_last_point_age_seconds", "Age of the newest point, or of this process if there is none.").Int(int64(age.Seconds()))
 	w.Gauge("highwater_backup_interval_seconds", "The intended time between two points.").Float(m.interval.Seconds())
+	checked := m.started
+	if at := m.checked.Load(); at != 0 {
+		checked = time.Unix(at, 0)
+	}
+	w.Gauge("highwater_backup_check_age_seconds", "Time since all objects were last read through, or age of this process if they never were.").Int(int64(time.Since(checked).Seconds()))
+	w.Gauge("highwater_backup_check_interval_seconds", "The intended time between two such checks, or 0 if there are none.").Float(m.checkEvery.Seconds())
 	family := w.Gauge("highwater_backup_lacks", "Partitions, topics or other things that the newest point lacks.")
 	for _, kind := range lackKinds {
 		family.Int(int64(countLacks(lacks, kind)), w.Label("kind", string(kind)))
@@ -75,6 +82,7 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Counter("highwater_backup_copied_bytes_total", "Bytes of batches that this process has copied.").Int(m.bytes.Load())
 	w.Counter("highwater_backup_gaps_total", "Ranges of offsets that the source deleted before they were copied.").Int(m.gaps.Load())
 	w.Counter("highwater_backup_forks_total", "Logs in which the source has lost or replaced records that were copied.").Int(m.forks.Load())
+	w.Counter("highwater_backup_lost_objects_total", "Objects that this process has found missing or damaged.").Int(m.lost.Load())
 	w.Counter("highwater_backup_errors_total", "Errors that this process has logged and retried.").Int(m.errors.Load())
 	w.Process(w.Beans("kafka.server", "KafkaServer"))
 }

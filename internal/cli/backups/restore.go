@@ -39,7 +39,8 @@ type restoring struct {
 
 	topic, as         string   // both are empty for a cluster; as is topic by default
 	exclude           patterns // only for a cluster
-	dropped           bool     // only for a topic
+	skipLost          bool
+	dropped           bool // only for a topic
 	dryRun, yes       bool
 	allowWiderAccess  bool
 	replicationFactor int16 // 0 if the operator has named none
@@ -80,6 +81,7 @@ func (r *restoring) readOptions() error {
 	as := r.Value("as", "name", "The name of the restored topic. It must be free. The default is the old name.")
 	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost.")
 	dropped := r.Flag("dropped", "With --topic: restore the records that the point names in its lacks forked and deleted.")
+	skipLost := r.Flag("skip-lost", "Leave out the records whose objects are missing or damaged, and name their offsets.")
 	r.repeatable = append(r.repeatable, exclude)
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")
@@ -91,7 +93,7 @@ func (r *restoring) readOptions() error {
 	}
 	r.topic, r.as = r.text(topic), cmp.Or(r.text(as), r.text(topic))
 	r.dryRun, r.yes, r.allowWiderAccess = r.Has(dryRun), r.Has(yes), r.Has(wider)
-	r.dropped = r.Has(dropped)
+	r.dropped, r.skipLost = r.Has(dropped), r.Has(skipLost)
 	switch {
 	case r.dropped && !r.Has(topic):
 		return errors.New("--dropped needs --topic")

@@ -64,6 +64,9 @@ func (c *clusterRestore) adviceAfterLoss(topics []string) string {
 		return state + " " + another
 	}
 	lines := []string{state, "If the store can get its objects back, repeat the command then, " + c.samePoint() + "."}
+	if topics != nil {
+		lines = append(lines, skipLostAdvice)
+	}
 	if slices.ContainsFunc(topics, kafka.IsInternalTopic) {
 		lines = append(lines, "--exclude-topics doesn't help, because an internal topic is affected. --topic can still restore each intact topic into a running cluster.")
 	} else if topics != nil {
@@ -130,10 +133,11 @@ func (c *clusterRestore) run() (err error) {
 	if plan.Obstacles != nil {
 		return c.refuse(plan.Obstacles...)
 	}
-	if c.contents, err = c.store.Contents(c.ctx, c.point, func(l *backup.Log) bool { return !c.excluded[l.Topic] }); err != nil {
+	if c.contents, err = c.findContents(func(l *backup.Log) bool { return !c.excluded[l.Topic] }); err != nil {
 		return err
 	}
 	c.printPlan(plan)
+	c.printHoles("These records are lost, and are left out. The restore may find more:", c.contents.Holes())
 	if plan.Risks != nil && !c.allowWiderAccess {
 		c.Env.Println("Refused. Remove the cause, or accept it with --allow-wider-access.")
 		return tool.Exit(1)
@@ -150,6 +154,7 @@ func (c *clusterRestore) run() (err error) {
 	if err := job.Run(c.ctx, c.contents.Read); err != nil {
 		return err
 	}
+	c.printHoles("These records are lost, and were left out:", c.contents.Holes())
 	c.Env.Printf("The restore is done. Cluster %s serves clients.\n", c.target.Cluster)
 	c.printNextSteps()
 	return nil

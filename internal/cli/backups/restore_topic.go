@@ -20,7 +20,8 @@ import (
 // topicRestore is highwater backup restore with --topic.
 type topicRestore struct {
 	*restoring
-	plan *replay.Plan
+	plan     *replay.Plan
+	contents *archive.Contents
 }
 
 func restoreTopic(r *restoring) error {
@@ -38,6 +39,9 @@ func restoreTopic(r *restoring) error {
 	case errors.Is(err, replay.ErrExists):
 		r.Env.Errorf("Refused: the cluster has a topic %s, and a restore changes nothing that exists. Choose a free name with --as.", r.as)
 		r.Env.Errorf("Applications may have written to that topic, and it may have the only copy of their records. Delete it only if an interrupted restore has left it, and nothing else has written to it.")
+	case archive.LostTopics(err) != nil && t.resume == "":
+		t.resume = "Nothing was changed. " + skipLostAdvice
+		return err
 	default:
 		return err
 	}
@@ -71,6 +75,7 @@ func (t *topicRestore) run() (err error) {
 		return err
 	}
 	t.printPlan()
+	t.printHoles("These records are lost, and are left out:", t.contents.Holes())
 	if err := t.confirm(); err != nil {
 		return err
 	}
@@ -86,10 +91,11 @@ func (t *topicRestore) run() (err error) {
 }
 
 func (t *topicRestore) scan() error {
-	contents, err := t.store.Contents(t.ctx, t.point, func(l *backup.Log) bool { return l.Topic == t.topic })
+	contents, err := t.findContents(func(l *backup.Log) bool { return l.Topic == t.topic })
 	if err != nil {
 		return err
 	}
+	t.contents = contents
 	return t.plan.Scan(t.ctx, contents, func(done int64) {
 		t.progress("%s of %s checked", clusterview.SizeText(min(done, contents.Bytes)), clusterview.SizeText(contents.Bytes))
 	})

@@ -63,7 +63,7 @@ func runCommand(c *command) error {
 	log, o := r.log, &r.options
 	network := r.source.newNetwork("")
 	o.Store, o.Network, o.Connections, o.Bootstrap = store, network, network.Connections, r.source.bootstrap
-	o.Progress = r.progressTopics.match
+	o.Progress, o.Parallelism = r.progressTopics.match, c.parallelism
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
 	o.NeedsTopic = len(r.include) > 0
 
@@ -114,6 +114,7 @@ func (r *running) readOptions() error {
 	progress := r.Value("progress-topics", "name|regex,…", "Topics in which applications note their progress. In a point they are never ahead of other topics. Compacted topics needn't be named.")
 	throttle := r.addThrottle()
 	full := r.Flag("full", "Copy everything again, and use no older object. Use it once after verify has found damage.")
+	check := r.Value("check-every", "duration", "Read all objects through this often, and copy the damaged ones again. 0s turns it off. The default is 7d, and 0s with --once.")
 	listener := r.Value("metrics-listener", "[host]:port", "Serve /metrics and /livez over HTTP, without a password.")
 	dryRun := r.addDryRun("Show what a point would have and lack, and write nothing.")
 	r.repeatable = []*tool.Option{include, exclude, progress}
@@ -122,13 +123,17 @@ func (r *running) readOptions() error {
 	}
 	o := &r.options
 	o.Once, o.Full, r.dryRun, r.strict = r.Has(once), r.Has(full), r.Has(dryRun), r.Has(strict)
-	var bad [6]error
+	var bad [7]error
 	o.Interval, bad[0] = valueOf(r.command, interval, parseDuration)
 	o.BytesPerSecond, bad[1] = valueOf(r.command, throttle, parseRate)
 	r.include, bad[2] = valueOf(r.command, include, parsePatterns)
 	r.exclude, bad[3] = valueOf(r.command, exclude, parsePatterns)
 	r.listener, bad[4] = valueOf(r.command, listener, parseListener)
 	r.progressTopics, bad[5] = valueOf(r.command, progress, parsePatterns)
+	o.CheckEvery, bad[6] = valueOf(r.command, check, parseKeep)
+	if !r.Has(check) && !o.Once {
+		o.CheckEvery = 7 * day
+	}
 	switch err := cmp.Or(bad[:]...); {
 	case err != nil:
 		return err
@@ -164,6 +169,7 @@ func (r *running) preview() error {
 
 func (r *running) copy(log *slog.Logger) error {
 	o, m := r.options, newMetrics(r.options.Interval)
+	m.checkEvery = o.CheckEvery
 	if r.listener != nil {
 		server, err := m.serve(*r.listener, log)
 		if err != nil {
@@ -184,6 +190,8 @@ func (r *running) copy(log *slog.Logger) error {
 	})
 	o.Resumed = m.point.Store
 	o.Failed = func(error) { m.errors.Add(1) }
+	o.Lost = func(objects int) { m.lost.Add(int64(objects)) }
+	o.Checked = func(at time.Time) { m.checked.Store(at.Unix()) }
 	var logged []backup.Lack
 	o.Completed = func(s *backup.Summary) {
 		m.completed(s)

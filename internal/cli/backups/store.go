@@ -16,6 +16,7 @@ import (
 // can keep them in one variable.
 type storeOptions struct {
 	url, keyFile, cluster                             *tool.Option
+	parallelism                                       *tool.Option
 	endpoint, region, pathStyle, caFile, storageClass *tool.Option
 }
 
@@ -24,6 +25,7 @@ func newStoreOptions(c *command) storeOptions {
 		url:          c.Value("store", "URL", "REQUIRED: file:///DIRECTORY or s3://BUCKET/PREFIX. Credentials come from AWS's variables, profiles or roles."),
 		keyFile:      c.Value("encryption-key-file", "file", "The key that encrypts the store: 32 random bytes, raw, in hex or in base64."),
 		cluster:      c.Value("cluster-id", "id", "The cluster that is backed up. Needed only if the store has several."),
+		parallelism:  c.Value("parallelism", "number", "How many requests with records go to the store or to the brokers at a time. Each takes up to 16 MB of memory.").Default("8"),
 		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's."),
 		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION or AWS_DEFAULT_REGION."),
 		pathStyle:    c.Value("s3-path-style", "true|false", "Name the bucket in the path instead of the host name. The default is what the server takes."),
@@ -31,6 +33,9 @@ func newStoreOptions(c *command) storeOptions {
 		storageClass: c.Value("s3-storage-class", "class", "The class of new objects, such as STANDARD_IA."),
 	}
 }
+
+// maxParallelism keeps a typing error from taking all memory.
+const maxParallelism = 256
 
 // findStore reads the options and their files. It doesn't touch the store.
 func (c *command) findStore() (*backuploop.Store, archive.Options, error) {
@@ -46,8 +51,11 @@ func (c *command) findStore() (*backuploop.Store, archive.Options, error) {
 		return nil, archive.Options{}, err
 	}
 	c.closers = append(c.closers, place.Close)
+	if c.parallelism, _, err = c.Int(w.parallelism); err != nil || c.parallelism < 1 || c.parallelism > maxParallelism {
+		return nil, archive.Options{}, fmt.Errorf("--parallelism needs a number from 1 to %d", maxParallelism)
+	}
 	key, err := valueOf(c, w.keyFile, backuploop.ReadKey)
-	return place, archive.Options{Bucket: place.Bucket, Prefix: place.Prefix, Key: key, Runtime: c.runtime}, err
+	return place, archive.Options{Bucket: place.Bucket, Prefix: place.Prefix, Key: key, Runtime: c.runtime, Parallelism: c.parallelism}, err
 }
 
 // addDryRun adds --dry-run, with which a command also says where its credentials come from.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"errors"
 	"strings"
 	"time"
 
@@ -41,6 +42,12 @@ func verifyCommand(c *command) error {
 	if err != nil {
 		return c.notVerified(err)
 	}
+	if contents.Flaws != nil {
+		c.Env.Stdout = c.Env.Stderr
+		c.section("All records can be restored, but these objects are damaged:", strings.Split(errors.Join(contents.Flaws...).Error(), "\n"))
+		c.Env.Println("A backup writes them again for its later points when it checks the store. highwater backup run --once --check-every 1s does that now.")
+		return tool.Exit(1)
+	}
 	c.Env.Printf("The point is intact: %s, %s in %s.\n", tool.Many(int(records), "record"), clusterview.SizeText(contents.Bytes), tool.Many(contents.Objects, "object"))
 	return nil
 }
@@ -54,6 +61,9 @@ func (c *command) notVerified(err error) error {
 	c.section("The point is damaged:", strings.Split(err.Error(), "\n"))
 	if c.Has(c.verbose) {
 		c.section("These topics need those objects:", archive.LostTopics(err))
+	}
+	if archive.LostTopics(err) != nil {
+		c.Env.Println("highwater backup restore --skip-lost restores the other records.")
 	}
 	c.Env.Println("Later points may need these objects too. highwater backup run --once --full makes a point that doesn't.")
 	return tool.Exit(1)

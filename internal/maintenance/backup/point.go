@@ -19,6 +19,8 @@ type Point struct {
 	// Dropped has the last state of each copy that the backup has given up since the point before.
 	// A lack names each. They are in the order in which they were dropped.
 	Dropped []Log `json:"Dropped,omitempty"`
+	// Layers locates the batches in format 2. Each log's batches follow their order.
+	Layers []Layer `json:"Layers,omitempty"`
 	// Offsets has the groups' offsets if the catalog lacks __consumer_offsets.
 	Offsets []GroupOffset `json:"Offsets,omitempty"`
 	// HighestProducer is the highest producer ID in any batch or transaction that was copied.
@@ -62,6 +64,10 @@ type Summary struct {
 	Topics     int    `json:"Topics"`
 	Partitions int    `json:"Partitions"`
 	Lacks      []Lack `json:"Lacks,omitempty"`
+	// Format is 2, or 0 for the first format.
+	Format int `json:"Format,omitempty"`
+	// Parent is the ID of the state that this one has gone on from. Format 1 doesn't note it.
+	Parent string `json:"Parent,omitempty"`
 }
 
 // Lack is something that the source had, and a point doesn't have.
@@ -102,9 +108,25 @@ type Log struct {
 	End kafka.Offset `json:"End"`
 	// LastEpoch is the leader epoch of that batch, or -1. It isn't above the epoch in the catalog.
 	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"`
-	// Last leads to the batches.
+	// Last leads to the batches in format 1.
 	Last Link `json:"Last,omitzero"`
+	// Copy marks the batches in the layers of format 2. Those before a fork have the Earlier marks.
+	Copy    int64     `json:"Copy,omitempty"`
+	Earlier []Stretch `json:"Earlier,omitempty"`
 	Edits
+}
+
+// Stretch is the part of a copy that a log shares.
+type Stretch struct {
+	Copy int64        `json:"Copy"`
+	End  kafka.Offset `json:"End"`
+}
+
+// Layer names some packs, by their index.
+type Layer struct {
+	Name    string `json:"Name"`
+	Level   int    `json:"Level,omitempty"` // how often it has been merged
+	Extents int    `json:"Extents"`         // in its index
 }
 
 // Link names an entry of an index. Each entry has some batches of a log, and a Link to the earlier.

@@ -10,6 +10,9 @@ tests:
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="omitted"}', values: 0x70 5x20}
       - {series: 'highwater_backup_lacks{job="backup",instance="a",kind="behind"}', values: 0x90}
       - {series: 'highwater_backup_gaps_total{job="backup",instance="a"}', values: 0x90}
+      - {series: 'highwater_backup_lost_objects_total{job="backup",instance="a"}', values: 0x90}
+      - {series: 'highwater_backup_check_age_seconds{job="backup",instance="a"}', values: 0+60x90}
+      - {series: 'highwater_backup_check_interval_seconds{job="backup",instance="a"}', values: 604800x90}
       - {series: 'highwater_backup_forks_total{job="backup",instance="a"}', values: 0x90}
       - {series: 'process_start_time_seconds{job="backup",instance="a"}', values: 0x90}
       - {series: 'up{job="backup",instance="a"}', values: 1x90}
@@ -175,3 +178,26 @@ tests:
       - expr: *fired
         eval_time: 90m
         exp_samples: [{labels: '{alertname="HighwaterBackupForked"}', value: 1}]
+
+  - name: the store loses an object
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_interval_seconds{job="backup",instance="a"}', values: 60x90}
+      - {series: 'highwater_backup_lost_objects_total{job="backup",instance="a"}', values: 0x70 1x20}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="HighwaterBackupLostObjects"}', value: 1}]
+
+  - name: one backup has stopped checking, and another never checks
+    interval: 1m
+    input_series:
+      - {series: 'highwater_backup_interval_seconds{job="backup",instance="a"}', values: 60x90}
+      - {series: 'highwater_backup_check_interval_seconds{job="backup",instance="a"}', values: 86400x90}
+      - {series: 'highwater_backup_check_age_seconds{job="backup",instance="a"}', values: 175000+60x90}
+      - {series: 'highwater_backup_check_interval_seconds{job="backup",instance="b"}', values: 0x90}
+      - {series: 'highwater_backup_check_age_seconds{job="backup",instance="b"}', values: 175000+60x90}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="HighwaterBackupUnchecked"}', value: 1}]

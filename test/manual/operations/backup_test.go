@@ -67,8 +67,19 @@ func TestBackupGuides(t *testing.T) {
 	page.Once("expire", shows("Removed 1 point"))
 	page.Once("verify")
 
+	p.backupPage("operations/backup-upgrade").Once("upgrade")
+
 	p.startBackupService()
 	p.backupPage("operations/backup-service").Await("curl", shows(`timestamp_seconds \d{10}`), vary(`seconds \d+`))
+}
+
+func TestDamagedBackup(t *testing.T) {
+	c := started(t, 1)
+	c.sh.Prelude += "\n" + `STORE="--store file://$PWD/store"`
+	c.create("orders", "1")
+	c.write("orders", 0, 0, 3)
+	c.run("highwater backup run $STORE $CONNECT --once; rm -r store/packs")
+	c.backupPage("operations/backup-damage").Once("--skip-lost")
 }
 
 func (p *pair) restoreFromBackup() {

@@ -2,17 +2,15 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"math/big"
 	"slices"
-	"strings"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
@@ -21,85 +19,170 @@ import (
 type Contents struct {
 	Bytes   int64 // of the batches
 	Objects int   // packs and indexes
+	// Flaws names the bad objects that cost no records, such as an index that was rebuilt.
+	Flaws []error
 
 	s     *Store
 	point *backup.Point
 	logs  []*backup.Log
-	// firsts has the entry with which each log begins. The links identify the later ones.
-	firsts map[backup.Link]*backup.Log
-	// needed says which entries of each index belong to the logs, with one bit for each.
-	needed map[string]*big.Int
+	// steps goes through the packs, so that each log's portions come in the order of their offsets.
+	steps  func(context.Context, func(step) error) error
+	faults map[string]error // of the packs that are known to be bad
+	holes  []Hole
+	skips  bool // Read goes on after a hole
+
+	oldestPack string // that the logs need
 }
+
+// step is what some logs need of a pack.
+type step struct {
+	pack
+	portions []portion
+}
+
+// portion is an extent with a log that needs it.
+type portion struct {
+	extent
+	log   *backup.Log
+	limit kafka.Offset // the log goes on in another copy there, or ends
+}
+
+func (p *portion) end() kafka.Offset { return min(p.End, p.limit) }
 
 // Contents reads the indexes of the logs that only selects, or of all if that is nil. It fails
-// unless all of their objects exist.
+// unless all of their packs exist.
 func (s *Store) Contents(ctx context.Context, p *backup.Point, only func(*backup.Log) bool) (*Contents, error) {
-	var logs []*backup.Log
-	for i := range p.Logs {
-		if only == nil || only(&p.Logs[i]) {
-			logs = append(logs, &p.Logs[i])
-		}
+	c, err := s.Salvage(ctx, p, only)
+	if err == nil {
+		err = lossOf(c.holes)
 	}
-	lost := losses{}
-	c, err := s.survey(ctx, logs, lost.add)
-	if err = errors.Join(err, lost.join()); err != nil {
-		return nil, err
-	}
-	c.point = p
-	return c, nil
-}
-
-// Check returns those logs of a state that need a missing object or a damaged index. It reads no
-// packs. It returns none if the state expires meanwhile.
-func (s *Store) Check(ctx context.Context, id string, logs []*backup.Log) (map[*backup.Log]error, error) {
-	lost := map[*backup.Log]error{}
-	if _, err := s.survey(ctx, logs, func(log *backup.Log, err error) { lost[log] = err }); err != nil || len(lost) == 0 {
-		return nil, err
-	}
-	horizon, err := s.horizon(ctx)
-	if state, _ := parseID(id); err != nil || state.serial < horizon {
-		return nil, err
-	}
-	return lost, nil
-}
-
-func (s *Store) survey(ctx context.Context, logs []*backup.Log, lost func(*backup.Log, error)) (*Contents, error) {
-	sizes, err := s.listPacks(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c := &Contents{s: s, logs: logs, firsts: map[backup.Link]*backup.Log{}, needed: map[string]*big.Int{}}
-	faults := map[pack]error{} // of the packs of the present index
-	w := &walk{s: s, ctx: ctx, lost: lost}
-	w.found = func(link backup.Link, x *index, e entry, log *backup.Log) {
-		if c.needed[link.Index] == nil {
-			c.needed[link.Index] = new(big.Int)
-			c.Objects++
-			clear(faults)
-		}
-		c.needed[link.Index].SetBit(c.needed[link.Index], link.Entry, 1)
-		if e.From <= log.Start {
-			c.firsts[link] = log
-		}
-		for _, part := range e.Slices {
-			p := x.Packs[part.Pack]
-			if _, seen := faults[p]; !seen {
-				faults[p] = s.checkSize(p, sizes)
-				c.Objects++
-			}
-			c.Bytes += part.Size
-			if faults[p] != nil {
-				lost(log, faults[p])
-			}
-		}
-	}
-	if err := w.begin(); err != nil {
+	c.skips = false
+	return c, nil
+}
+
+// Salvage is like Contents, but the result leaves out what is lost. holes.go says how.
+func (s *Store) Salvage(ctx context.Context, p *backup.Point, only func(*backup.Log) bool) (*Contents, error) {
+	v, err := s.survey(ctx, p, only, nil)
+	if err != nil {
 		return nil, err
 	}
-	for _, log := range logs {
-		w.add(log)
+	return v.Contents, nil
+}
+
+// survey finds the Contents of a point.
+type survey struct {
+	*Contents
+	sizes   packSizes
+	damaged map[string]error // packs in which an earlier read has found damage
+
+	// These have the names of layers. No log needs the first, and the others have lost an object.
+	unneeded, flawed []string
+}
+
+func (s *Store) survey(ctx context.Context, p *backup.Point, only func(*backup.Log) bool, damaged map[string]error) (_ *survey, err error) {
+	v := &survey{Contents: &Contents{s: s, point: p, faults: map[string]error{}, skips: true}, damaged: damaged}
+	for i := range p.Logs {
+		if only == nil || only(&p.Logs[i]) {
+			v.logs = append(v.logs, &p.Logs[i])
+		}
 	}
-	return c, w.finish()
+	if v.sizes, err = s.listPacks(ctx); err != nil {
+		return nil, err
+	}
+	if p.Format == NewestFormat {
+		return v, v.readLayers(ctx)
+	}
+	return v, v.followLinks(ctx)
+}
+
+// notePack returns why a pack can't be read, as far as that is known.
+func (v *survey) notePack(p pack) error {
+	v.Objects++
+	if v.oldestPack == "" || p.Name < v.oldestPack {
+		v.oldestPack = p.Name
+	}
+	err := cmp.Or(v.s.checkSize(p, v.sizes), v.damaged[p.Name])
+	if err != nil {
+		v.faults[p.Name] = err
+	}
+	return err
+}
+
+// cachedPortions take 30 MB. With more, a read gets the indexes again.
+const cachedPortions = 500_000
+
+func (v *survey) readLayers(ctx context.Context) error {
+	wanted, dropped, positions := claims{}, claimsOf(v.point.Dropped), newPositions(v.logs, nil)
+	for _, log := range v.logs {
+		wanted.add(log)
+	}
+	var cache []step
+	var needed []backup.Layer
+	portions, layers := 0, v.point.Layers
+	err := v.s.eachLayer(ctx, layers, func(name string, l *loaded) error {
+		of, before, holdsDropped := layers[0], portions, false
+		layers, positions.cause = layers[1:], cmp.Or(l.gone, positions.cause)
+		for _, p := range l.Packs {
+			positions.cause = cmp.Or(p.fault, positions.cause)
+			holdsDropped = holdsDropped || p.fault != nil || slices.ContainsFunc(p.Extents, dropped.need)
+			if next := (step{p.pack, wanted.portionsOf(&p)}); next.portions != nil {
+				v.noteStep(next, positions)
+				cache, portions = append(cache, next), portions+len(next.portions)
+			}
+			if portions > cachedPortions {
+				cache = nil
+			}
+		}
+		if portions > before {
+			needed = append(needed, of)
+			v.Objects++
+		}
+		v.noteLayer(name, l, portions > before || holdsDropped)
+		return nil
+	})
+	v.holes = positions.finish(v.logs)
+	s := v.s
+	v.steps = func(ctx context.Context, f func(step) error) error {
+		if portions <= cachedPortions {
+			return eachOf(cache, f)
+		}
+		return s.eachLayer(ctx, needed, func(_ string, l *loaded) error {
+			return eachOf(l.Packs, func(p layerPack) error { return f(step{p.pack, wanted.portionsOf(&p)}) })
+		})
+	}
+	return err
+}
+
+func eachOf[T any](all []T, f func(T) error) error {
+	for _, one := range all {
+		if err := f(one); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *survey) noteStep(s step, at *positions) {
+	fault := v.notePack(s.pack)
+	for _, p := range s.portions {
+		v.Bytes += p.Size
+		at.pass(p, fault)
+	}
+}
+
+func (v *survey) noteLayer(name string, l *loaded, needed bool) {
+	if l.flaw != nil {
+		v.Flaws = append(v.Flaws, l.flaw)
+	}
+	switch {
+	case !needed:
+		v.unneeded = append(v.unneeded, name)
+	case l.flaw != nil:
+		v.flawed = append(v.flawed, name)
+	}
 }
 
 // packSizes has a sorted entry for each pack. A large store has millions, so an entry is small:
@@ -126,53 +209,12 @@ func (s *Store) checkSize(p pack, sizes packSizes) error {
 	if !exists {
 		return s.about(packs, p.Name, objstore.ErrMissing)
 	}
-	size := int64(binary.BigEndian.Uint32(sizes[i][8:]))
-	if want := s.envelope(packs, p.Name).storedSize(p.Size); size != want {
-		return s.about(packs, p.Name, fmt.Errorf("%w: it has %d bytes instead of %d", ErrDamaged, size, want))
-	}
-	return nil
+	return s.about(packs, p.Name, s.compareSize(p, int64(binary.BigEndian.Uint32(sizes[i][8:]))))
 }
 
-// losses has one error for each bad object, with the topics that need it.
-type losses map[string]*loss
-
-type loss struct {
-	err    error
-	topics map[string]bool
-}
-
-func (l losses) add(log *backup.Log, err error) {
-	if l[err.Error()] == nil {
-		l[err.Error()] = &loss{err, map[string]bool{}}
-	}
-	l[err.Error()].topics[log.Topic] = true
-}
-
-func (l losses) join() error {
-	if len(l) == 0 {
-		return nil
-	}
-	const named = 5
-	var all []error
-	affected := map[string]bool{}
-	for _, text := range slices.Sorted(maps.Keys(l)) {
-		maps.Copy(affected, l[text].topics)
-		topics := slices.Sorted(maps.Keys(l[text].topics))
-		if len(topics) > named {
-			topics = append(topics[:named], fmt.Sprintf("and %d more", len(topics)-named))
-		}
-		all = append(all, fmt.Errorf("%w (needed for %s)", l[text].err, strings.Join(topics, ", ")))
-	}
-	return &loss{errors.Join(all...), affected}
-}
-
-func (l *loss) Error() string { return l.err.Error() }
-func (l *loss) Unwrap() error { return l.err }
-
-// LostTopics returns all topics that need the bad objects in an error of Contents, Read or Verify.
-func LostTopics(err error) []string {
-	if l, ok := errors.AsType[*loss](err); ok {
-		return slices.Sorted(maps.Keys(l.topics))
+func (s *Store) compareSize(p pack, size int64) error {
+	if want := s.envelope(packs, p.Name, NewestFormat).storedSize(p.Size); size != want {
+		return fmt.Errorf("%w: it has %d bytes instead of %d", ErrDamaged, size, want)
 	}
 	return nil
 }

@@ -1,8 +1,12 @@
 // Package archive keeps the points of a backup in a bucket.
 //
-// A pack has batches of many logs. An index says where they are, and links each log to its entry in
-// an earlier index. A state has the last link of each log, and a small last object turns it into a
-// point. So the number of objects grows with the bytes and with the time, but not with the logs.
+// A pack has batches of many logs, and ends with a table of them. A layer is some packs, with an
+// index that repeats their tables, and a list of their names from which that index can be rebuilt.
+// A state names its layers and its logs, and a small last object turns it into a point. Merges keep
+// the layers few, and the packs large.
+//
+// That is format 2. In format 1, which links.go and walk.go read and write, packs have no table,
+// and each index links a log to its entry in an earlier one.
 //
 // No two runs write the same name, and no object ever changes. expire.go explains how deletions
 // stay clear of a running backup. Start with store.go, then writer.go and contents.go.

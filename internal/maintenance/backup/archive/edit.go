@@ -20,6 +20,10 @@ func restored(p portion, stored []byte, from kafka.Offset) ([]byte, error) {
 		if b == nil || b.Check() != nil {
 			return nil, fmt.Errorf("the batch at byte %d is invalid", p.Position+int64(position))
 		}
+		if b.NextOffset() > p.limit && end == p.limit {
+			stored = stored[:position]
+			break
+		}
 		changed, err := change(p.log, b)
 		if err != nil {
 			return nil, err
@@ -33,8 +37,8 @@ func restored(p portion, stored []byte, from kafka.Offset) ([]byte, error) {
 		}
 		position += len(b)
 	}
-	if end != p.End {
-		return nil, fmt.Errorf("its batches end at offset %d instead of %d", end, p.End)
+	if end != p.end() {
+		return nil, fmt.Errorf("its batches end at offset %d instead of %d", end, p.end())
 	}
 	if edited == nil {
 		return stored[unchanged:], nil

@@ -21,6 +21,20 @@ import (
 //  3. A run stores a state. Then it reads the horizon, and drops the state if its base is void.
 //
 // So Expire has seen each state that is committed, or has kept its base and all that came since.
+//
+// A point may stay below the horizon, although no run goes on from it. Expire marks it before it
+// stores the horizon. Another Expire may not want it, and then deletes its summary first.
+
+// Keep says which points stay. The newest always does.
+type Keep struct {
+	// All keeps the points from this time on.
+	All time.Time
+	// Hourly and Daily keep the first point of each hour and day from these times on, unless they
+	// are zero. They need format 2.
+	Hourly, Daily time.Time
+	// Unchecked lets points go although no batch of those that stay has been read.
+	Unchecked bool
+}
 
 // Expiry describes what Expire removes.
 type Expiry struct {
@@ -32,34 +46,59 @@ type Expiry struct {
 // keptHorizons lets a listing find one horizon or origin, even if it misses a new one.
 const keptHorizons = 10
 
-// Expire removes the points before a time, but never the newest, and the objects that only they
-// need. It also finishes an earlier expiry.
-func (s *Store) Expire(ctx context.Context, before time.Time, dryRun bool) (Expiry, error) {
-	all, stored, err := s.unexpired(ctx, points)
-	if err != nil || len(all) == 0 {
+// ErrFirstFormat is the error for a Keep that release 0.5.0 would ignore.
+var ErrFirstFormat = errors.New("only a store of format 2 can thin its points out; see highwater backup upgrade")
+
+// Expire removes points, and the objects that only they need. It also finishes an earlier expiry.
+func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, error) {
+	// In this order, an Expire whose horizon is not seen here will see each of these points.
+	ids, err := s.listAll(ctx, s.path(points, ""))
+	if err != nil {
 		return Expiry{}, err
 	}
-	horizon := max(stored, horizonFor(all, before))
-	n := slices.IndexFunc(all, func(l Listed) bool { return l.serial >= horizon })
-	e := &expiring{s: s, ctx: ctx, horizon: horizon, needed: map[string]bool{}, Expiry: Expiry{Points: all[:n], Kept: all[n:]}}
-	if err := e.checkKept(); err != nil {
+	names, err := s.listAll(ctx, s.path(horizons, ""), s.path(marks, ""))
+	stored, marked := highest(names[0]), names[1]
+	live := listed(ids[0], stored, nil)
+	if err != nil || len(live) == 0 {
 		return Expiry{}, err
 	}
-	if !dryRun && horizon > stored {
-		// It is empty, so that it fits on a full disk.
-		if err := s.put(ctx, horizons, horizon.String(), nil); err != nil {
-			return Expiry{}, err
-		}
+	if thins := !keep.Hourly.IsZero() || !keep.Daily.IsZero(); thins && !slices.Contains(ids[0], fenceID) {
+		return Expiry{}, ErrFirstFormat
 	}
-	if err := e.markNeeded(); err != nil {
+	e := &expiring{needs: newNeeds(ctx, s, max(stored, horizonFor(live, keep.All))), dryRun: dryRun}
+	e.Points, e.Kept = keep.divide(listed(ids[0], stored, marked), e.horizon)
+	if err := e.checkKept(keep); err != nil {
+		return Expiry{}, err
+	}
+	if err := e.announce(stored, marked); err != nil {
+		return Expiry{}, err
+	}
+	if err := e.markRunning(); err != nil {
 		return e.Expiry, err
 	}
-	for _, k := range []kind{points, progress, states, indexes, packs, horizons, origins} {
-		if err := e.sweep(k, dryRun); err != nil {
+	for _, k := range []kind{points, progress, marks, states, indexes, lists, packs, horizons, origins} {
+		if err := e.sweep(k); err != nil {
 			return e.Expiry, err
 		}
 	}
 	return e.Expiry, nil
+}
+
+// divide returns the points that go, and those that stay.
+func (k Keep) divide(all []Listed, horizon serial) (going, staying []Listed) {
+	var previous time.Time
+	for _, l := range all {
+		isFirst := func(of time.Duration, from time.Time) bool {
+			return !from.IsZero() && !l.Time.Before(from) && !l.Time.Truncate(of).Equal(previous.Truncate(of))
+		}
+		if l.serial >= horizon || isFirst(time.Hour, k.Hourly) || isFirst(24*time.Hour, k.Daily) {
+			staying = append(staying, l)
+		} else {
+			going = append(going, l)
+		}
+		previous = l.Time
+	}
+	return going, staying
 }
 
 // horizonFor returns the lowest horizon that removes the old points up to the first that stays.
@@ -76,21 +115,24 @@ func horizonFor(all []Listed, before time.Time) (horizon serial) {
 // expiring is one call of Expire.
 type expiring struct {
 	Expiry
-	s       *Store
-	ctx     context.Context
-	horizon serial
-	needed  map[string]bool // the names of states, indexes and packs
+	*needs
+	dryRun bool
 }
 
-// checkKept fails if the newest point lacks an object, or if it is unknown what another one needs.
+// checkKept fails if the points that stay are damaged, or if it is unknown what one of them needs.
 // The old points may then be the only good ones.
-func (e *expiring) checkKept() error {
-	newest, err := e.s.Point(e.ctx, e.Kept[len(e.Kept)-1].ID)
+func (e *expiring) checkKept(keep Keep) error {
+	id := e.Kept[len(e.Kept)-1].ID
+	_, err := e.s.Summary(e.ctx, id)
+	var newest *State
 	if err == nil {
-		_, err = e.s.Contents(e.ctx, newest, nil)
+		newest, err = e.s.State(e.ctx, id)
 	}
 	if err == nil {
-		err = e.mark(e.Kept)
+		err = e.checkNewest(newest, keep)
+	}
+	if err == nil {
+		err = e.mark(points, e.Kept, newest.Format)
 	}
 	if IsLoss(err) {
 		return fmt.Errorf("nothing was removed, because a point that would stay is damaged; put the object back, "+
@@ -99,15 +141,78 @@ func (e *expiring) checkKept() error {
 	return err
 }
 
-// markNeeded marks what the other states need. Losses don't stop it, because a state that its run
-// has dropped may have them, and a run checks a state before it goes on from it.
-func (e *expiring) markNeeded() error {
-	all, _, err := e.s.unexpired(e.ctx, states)
+// checkNewest makes sure that a point stays which is as good as those that go.
+func (e *expiring) checkNewest(newest *State, keep Keep) error {
+	c, err := e.s.Contents(e.ctx, &newest.Point, nil)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(l Listed) bool { return l.serial < e.horizon || e.needed[l.ID] })
-	if err := e.mark(all); err != nil && !IsLoss(err) {
+	if i := slices.IndexFunc(newest.Cursors, func(at Cursor) bool { return at.Stopped == StoppedByLoss }); i >= 0 {
+		return fmt.Errorf("the copy of %v in point %s: %w", newest.Logs[i].Name(), newest.ID, ErrDamaged)
+	}
+	recent := e.Kept[slices.IndexFunc(e.Kept, func(l Listed) bool { return l.serial >= e.horizon }):]
+	passedStays := slices.ContainsFunc(recent, func(l Listed) bool { return l.ID == newest.Checked.Passed })
+	if len(e.Points) == 0 || passedStays || keep.Unchecked {
+		return nil
+	}
+	if len(recent) > 1 { // the oldest has the fewest packs of its own
+		if err := e.verifyPoint(recent[0].ID); !IsLoss(err) {
+			return err
+		}
+	}
+	return e.verifyNewPacks(c)
+}
+
+func (e *expiring) verifyPoint(id string) error {
+	p, err := e.s.Point(e.ctx, id)
+	if err != nil {
+		return err
+	}
+	c, err := e.s.Contents(e.ctx, p, nil)
+	if err != nil {
+		return err
+	}
+	return e.verifyNewPacks(c)
+}
+
+// verifyNewPacks passes over the packs from before the points that go. They need those too.
+func (e *expiring) verifyNewPacks(c *Contents) error {
+	r := &reader{Contents: c, ctx: e.ctx, stops: true, ahead: (e.s.parallelism() + 1) / 2, each: func([]Chunk) error { return nil }}
+	r.trusts = func(pack string) bool {
+		base, _ := serialIn(pack)
+		return base < e.Points[0].serial
+	}
+	return r.read(nil)
+}
+
+// announce stores the marks and the horizon. They are empty, so that they fit on a full disk.
+func (e *expiring) announce(stored serial, marked []string) error {
+	if e.dryRun {
+		return nil
+	}
+	for _, l := range e.Kept {
+		if _, isMarked := slices.BinarySearch(marked, l.ID); isMarked || l.serial >= e.horizon {
+			continue
+		}
+		if err := e.s.put(e.ctx, marks, l.ID, nil); err != nil {
+			return err
+		}
+	}
+	if e.horizon == stored {
+		return nil
+	}
+	return e.s.put(e.ctx, horizons, e.horizon.String(), nil)
+}
+
+// markRunning marks what the other states need. Losses don't stop it, because a state that its run
+// has dropped may have them, and a run checks a state before it goes on from it.
+func (e *expiring) markRunning() error {
+	ids, err := e.s.listAll(e.ctx, e.s.path(states, ""))
+	if err != nil {
+		return err
+	}
+	all := slices.DeleteFunc(listed(ids[0], e.horizon, nil), func(l Listed) bool { return e.needed[l.ID] })
+	if err := e.mark(progress, all, NewestFormat); unlessLoss(err) != nil {
 		return err
 	}
 	horizon, err := e.s.horizon(e.ctx)
@@ -117,60 +222,8 @@ func (e *expiring) markNeeded() error {
 	return err
 }
 
-// mark notes the objects that some states need. It only returns a loss after it has noted the rest.
-func (e *expiring) mark(all []Listed) error {
-	lost := losses{}
-	w := &walk{s: e.s, ctx: e.ctx, lost: lost.add, found: func(link backup.Link, x *index, en entry, _ *backup.Log) {
-		e.needed[link.Index] = true
-		for _, s := range en.Slices {
-			e.needed[x.Packs[s.Pack].Name] = true
-		}
-	}}
-	if err := w.begin(); err != nil {
-		return err
-	}
-	var lostStates error
-	q := backup.NewQueue(e.s.o.Runtime, inFlight)
-	for i, l := range slices.Backward(all) {
-		var state *State
-		var err error
-		q.Add(func() { state, err = getJSON[State](e.ctx, e.s, states, l.ID) }, func() error {
-			if IsLoss(err) {
-				lostStates = errors.Join(lostStates, err)
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			e.needed[l.ID] = true
-			w.addState(state)
-			if i%smallInFlight != 0 { // so that several indexes are read at a time
-				return nil
-			}
-			return w.descend(l.serial)
-		})
-	}
-	if err := q.Wait(); err != nil {
-		return err
-	}
-	if err := w.finish(); err != nil {
-		return err
-	}
-	return errors.Join(lostStates, lost.join())
-}
-
-// addState adds copies of a state's logs, so that one of them doesn't keep all in memory.
-func (w *walk) addState(s *State) {
-	for _, log := range s.Logs {
-		w.add(&log)
-	}
-	for _, r := range s.Renewals {
-		w.add(&r.Log)
-	}
-}
-
 // sweep deletes the objects of one kind. It leaves those alone whose names aren't ours.
-func (e *expiring) sweep(k kind, dryRun bool) error {
+func (e *expiring) sweep(k kind) error {
 	sizes, err := e.s.list(e.ctx, k)
 	if err != nil {
 		return err
@@ -180,22 +233,22 @@ func (e *expiring) sweep(k kind, dryRun bool) error {
 		names = names[:max(len(names)-keptHorizons, 0)]
 	}
 	q := backup.NewQueue(e.s.o.Runtime, smallInFlight)
-	for _, listed := range names {
-		name := strings.TrimSuffix(listed, ".part") // a directory shows its unfinished files
+	for _, file := range names {
+		name := strings.TrimSuffix(file, ".part") // a directory shows its unfinished files
 		if base, ours := serialIn(name); !ours || base >= e.horizon || e.needed[name] {
 			continue
 		}
 		var err error
 		key := e.s.o.Prefix + e.s.path(k, name)
 		q.Add(func() {
-			if !dryRun {
+			if !e.dryRun {
 				err = e.s.try(e.ctx, func() error { return e.s.o.Bucket.Delete(e.ctx, key) })
 			}
 		}, func() error {
 			if err != nil {
 				return fmt.Errorf("delete %s: %w", key, err)
 			}
-			e.Objects, e.Bytes = e.Objects+1, e.Bytes+sizes[listed]
+			e.Objects, e.Bytes = e.Objects+1, e.Bytes+sizes[file]
 			return nil
 		})
 	}

@@ -15,9 +15,18 @@ const (
 	progress kind = "progress" // the same for a state that only a run can go on from
 	states   kind = "states"
 	indexes  kind = "indexes"
+	lists    kind = "lists" // the names of the packs in an index of format 2
+	marks    kind = "kept"  // says that a point stays below the horizon
 	packs    kind = "packs"
 	horizons kind = "expired"
 	origins  kind = "full"
+)
+
+// Release 0.5.0 takes fenceID for the newest point, and stops at its version. A run of that release
+// which has already begun takes fenceOrigin for a full copy, and then reads the state of fenceID.
+const (
+	fenceID     = "99991231T235959.999Z-0-02"
+	fenceOrigin = "999999999999999"
 )
 
 // serial orders the states. It is a state's time in milliseconds, unless a clock was set back. It

@@ -17,9 +17,14 @@ import (
 // encrypted. Both cover the object's name and the block's place, so a part can be read alone, and
 // no object can stand in for another.
 
+// The formats of a store. Each object has its number as the version.
+const (
+	FirstFormat  = 1
+	NewestFormat = 2
+)
+
 const (
 	magic       = "HWBK"
-	version     = 1
 	headerBytes = 20
 	blockBytes  = 64 << 10
 )
@@ -40,10 +45,11 @@ type envelope struct {
 	cipher cipher.AEAD // nil without a key
 }
 
-func newEnvelope(name string, key []byte) *envelope {
+// newEnvelope returns an envelope that writes a version, and reads all.
+func newEnvelope(name string, key []byte, version int) *envelope {
 	e := &envelope{name: name, header: make([]byte, headerBytes-crc32.Size)}
 	copy(e.header, magic)
-	e.header[4] = version
+	e.header[4] = byte(version)
 	if key != nil {
 		// None of these fails for such sizes.
 		fingerprint, _ := hkdf.Key(sha256.New, key, nil, "fingerprint", 8)
@@ -157,12 +163,12 @@ func (e *envelope) openBlock(sealed []byte, block int64) (_ []byte, intact bool)
 func (e *envelope) checkHeader(stored []byte) error {
 	const fields = headerBytes - crc32.Size
 	switch {
-	case bytes.HasPrefix(stored, e.header):
-		return nil
 	case len(stored) < headerBytes, binary.BigEndian.Uint32(stored[fields:]) != crc32.Checksum(stored[:fields], castagnoli):
 		return fmt.Errorf("%w: it has no valid header", ErrDamaged)
-	case stored[4] != version:
-		return fmt.Errorf("it has format version %d, and this release reads version %d; use a newer release", stored[4], version)
+	case stored[4] < FirstFormat || stored[4] > NewestFormat:
+		return fmt.Errorf("it has format version %d, and this release reads up to version %d; use a newer release", stored[4], NewestFormat)
+	case bytes.Equal(stored[5:fields], e.header[5:fields]):
+		return nil
 	case stored[5] == 0:
 		return fmt.Errorf("%w: the object is not encrypted", ErrKey)
 	case e.cipher == nil:

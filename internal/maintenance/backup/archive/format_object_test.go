@@ -12,7 +12,7 @@ var testKey = bytes.Repeat([]byte{7}, 32)
 func TestEnvelopeRoundTrip(t *testing.T) {
 	for _, key := range [][]byte{nil, testKey} {
 		for _, size := range []int{0, 1, blockBytes - 1, blockBytes, 2*blockBytes + 5} {
-			e, content := newEnvelope("a", key), bytes.Repeat([]byte("secret"), size)[:size]
+			e, content := newEnvelope("a", key, NewestFormat), bytes.Repeat([]byte("secret"), size)[:size]
 			sealed := e.seal(nil, content[:size/3], content[size/3:])
 			if key != nil && bytes.Contains(sealed, []byte("secret")) {
 				t.Error("the content can be read without the key")
@@ -29,7 +29,7 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 
 func TestEnvelopeFindsAllDamage(t *testing.T) {
 	for _, key := range [][]byte{nil, testKey} {
-		e := newEnvelope("a", key)
+		e := newEnvelope("a", key, NewestFormat)
 		sealed := e.seal(nil, []byte("content"))
 		for i := range sealed {
 			flipped := slices.Clone(sealed)
@@ -45,7 +45,7 @@ func TestEnvelopeFindsAllDamage(t *testing.T) {
 
 func TestEnvelopeNamesWrongKey(t *testing.T) {
 	for _, keys := range [][2][]byte{{nil, testKey}, {testKey, nil}, {testKey, make([]byte, 32)}} {
-		if _, err := newEnvelope("a", keys[1]).open(newEnvelope("a", keys[0]).seal(nil)); !errors.Is(err, ErrKey) {
+		if _, err := newEnvelope("a", keys[1], NewestFormat).open(newEnvelope("a", keys[0], NewestFormat).seal(nil)); !errors.Is(err, ErrKey) {
 			t.Errorf("%x: %v", keys, err)
 		}
 	}

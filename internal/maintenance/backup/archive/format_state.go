@@ -2,6 +2,8 @@ package archive
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -30,6 +32,29 @@ type State struct {
 	Notices []backup.Lack `json:"Notices,omitempty"`
 	// Term is that of the source's pair when the backup last changed to its other cluster.
 	Term int64 `json:"Term,omitempty"`
+	// Copies is the highest Log.Copy so far. The Writer sets it.
+	Copies int64 `json:"Copies,omitempty"`
+	// Checked is the last time that a run has read all objects of a point.
+	Checked Checked `json:"Checked,omitzero"`
+}
+
+// Checked describes a full check.
+type Checked struct {
+	Time time.Time `json:"Time"` // of its end
+	// Passed is the ID of the last point in which such a check has found no damage.
+	Passed string `json:"Passed,omitempty"`
+}
+
+// StoppedByLoss is the Cursor.Stopped of a copy that needs a bad object.
+const StoppedByLoss = "an object of its copy is missing or damaged"
+
+// logs returns all logs whose objects must stay.
+func (s *State) logs() []backup.Log {
+	all := slices.Concat(s.Logs, s.Dropped)
+	for _, r := range s.Renewals {
+		all = append(all, r.Log)
+	}
+	return all
 }
 
 // Cursor describes how a log was copied.
@@ -59,7 +84,7 @@ type Renewal struct {
 	Cursor
 }
 
-// index describes some packs.
+// index describes some packs in format 1.
 type index struct {
 	Packs   []pack  `json:"Packs"`
 	Entries []entry `json:"Entries"`

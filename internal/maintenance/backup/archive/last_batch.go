@@ -10,12 +10,12 @@ import (
 // FillLastBatches sets the Cursor.LastBatch that release 0.5.0 has left out of a state. It stays 0
 // where that batch is lost.
 func (s *Store) FillLastBatches(ctx context.Context, state *State) error {
-	cursors := map[*backup.Log]*Cursor{}
-	var tails []*backup.Log
+	var cursors []*Cursor
+	tails := &backup.Point{Summary: state.Summary, Layers: state.Layers}
 	add := func(log backup.Log, at *Cursor) {
 		if log.Start < log.End && at.LastBatch == 0 {
 			log.Start, log.Edits = log.End-1, backup.Edits{}
-			tails, cursors[&log] = append(tails, &log), at
+			tails.Logs, cursors = append(tails.Logs, log), append(cursors, at)
 		}
 	}
 	for i, log := range state.Logs {
@@ -24,23 +24,26 @@ func (s *Store) FillLastBatches(ctx context.Context, state *State) error {
 	for i, r := range state.Renewals {
 		add(r.Log, &state.Renewals[i].Cursor)
 	}
-	if tails == nil {
+	if cursors == nil {
 		return nil
 	}
-	c, err := s.survey(ctx, tails, func(*backup.Log, error) {})
+	c, err := s.Salvage(ctx, tails, nil)
 	if err != nil {
 		return err
 	}
-	c.point = &state.Point
-	r := &reader{Contents: c, ctx: ctx, failed: func(_ []portion, err error) error { return unlessLoss(err) }}
-	r.each = func(chunks []Chunk) error {
+	found := map[*backup.Log]uint32{}
+	r := &reader{Contents: c, ctx: ctx, each: func(chunks []Chunk) error {
 		for _, chunk := range chunks {
 			b, _, _ := record.Next(chunk.Batches) // the reader has checked it
-			cursors[chunk.Log].LastBatch = Fingerprint(b)
+			found[chunk.Log] = Fingerprint(b)
 		}
 		return nil
+	}}
+	err = r.read(nil)
+	for i, at := range cursors {
+		at.LastBatch = found[&tails.Logs[i]]
 	}
-	return r.read(nil)
+	return err
 }
 
 func unlessLoss(err error) error {

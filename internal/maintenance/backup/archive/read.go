@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
 // Chunk has the next batches of a log, as they are after the cut.
@@ -20,38 +21,30 @@ type Chunk struct {
 }
 
 // Read calls each with the chunks of one pack after another, and last with the markers that end
-// the open transactions. The chunks are valid during that call. from may be nil. Otherwise the
-// batches before the offset that it returns for a log are left out.
+// the open transactions. It has one chunk for a log at most, which is valid during that call.
+//
+// from may be nil. Otherwise the batches before the offset that it returns for a log are left out.
+// The result of Salvage ignores it, because it must see which transactions are open.
 func (c *Contents) Read(ctx context.Context, from func(*backup.Log) kafka.Offset, each func([]Chunk) error) error {
-	r := &reader{Contents: c, ctx: ctx, each: each}
-	r.failed = func(portions []portion, err error) error {
-		if !IsLoss(err) {
-			return err
+	r := &reader{Contents: c, ctx: ctx, each: each, stops: !c.skips}
+	if c.skips {
+		from, r.fillers = nil, map[*backup.Log]*filler{}
+		for _, log := range c.logs {
+			r.fillers[log] = &filler{end: log.Start, open: map[kafka.ProducerID]kafka.ProducerEpoch{}}
 		}
-		lost := losses{}
-		for _, p := range portions {
-			lost.add(p.log, err)
-		}
-		return lost.join()
 	}
-	return r.read(from)
+	err := r.read(from)
+	if err == nil && c.skips {
+		c.holes = r.at.holes
+	}
+	return err
 }
 
-// Verify reads all batches, and counts their records. Its error names each bad object. progress
-// may be nil, and gets the bytes that have been read so far.
+// Verify reads all batches, and counts their records. Its error names each bad pack, and it adds
+// the other bad objects to Flaws. progress may be nil, and gets the bytes read so far.
 func (c *Contents) Verify(ctx context.Context, progress func(bytes int64)) (records int64, err error) {
-	lost, bytes := losses{}, int64(0)
-	r := &reader{Contents: c, ctx: ctx}
-	r.failed = func(portions []portion, err error) error {
-		if !IsLoss(err) && !errors.Is(err, ErrKey) {
-			return err
-		}
-		for _, p := range portions {
-			lost.add(p.log, err)
-		}
-		return nil
-	}
-	r.each = func(chunks []Chunk) error {
+	var bytes int64
+	r := &reader{Contents: c, ctx: ctx, verifies: true, each: func(chunks []Chunk) error {
 		for _, chunk := range chunks {
 			records += countRecords(chunk.Batches)
 			bytes += int64(len(chunk.Batches))
@@ -60,9 +53,28 @@ func (c *Contents) Verify(ctx context.Context, progress func(bytes int64)) (reco
 			progress(min(bytes, c.Bytes))
 		}
 		return nil
-	}
+	}}
 	err = r.read(nil)
-	return records, errors.Join(lost.join(), err)
+	if err == nil {
+		_, err = c.verifyLists(ctx)
+	}
+	return records, errors.Join(lossOf(r.at.holes), err)
+}
+
+// verifyLists returns the layers whose list is bad.
+func (c *Contents) verifyLists(ctx context.Context) (flawed []string, _ error) {
+	q := backup.NewQueue(c.s.o.Runtime, smallInFlight)
+	for _, l := range c.point.Layers {
+		var err error
+		q.Add(func() { _, err = c.s.readLayer(ctx, lists, l.Name) }, func() error {
+			if IsLoss(err) {
+				c.Flaws, flawed = append(c.Flaws, err), append(flawed, l.Name)
+			}
+			return unlessLoss(err)
+		})
+	}
+	err := q.Wait()
+	return flawed, err
 }
 
 // countRecords counts a batch of an old format as one record.
@@ -80,50 +92,41 @@ func countRecords(batches []byte) (n int64) {
 // reader is one pass over some Contents.
 type reader struct {
 	*Contents
-	ctx    context.Context
-	each   func([]Chunk) error
-	failed func([]portion, error) error // returns nil to go on
+	ctx      context.Context
+	each     func([]Chunk) error
+	stops    bool // at the first hole
+	verifies bool // it also reads the packs' tables
+	ahead    int  // packs; 0 means the store's default
+	// These may be nil. trusts passes over packs, and failed gets those that turn out to be bad.
+	trusts  func(pack string) bool
+	failed  func(pack string, err error)
+	fillers map[*backup.Log]*filler
 
 	from  map[*backup.Log]kafka.Offset
-	tails map[backup.Link]*backup.Log // the last entry of each log so far
+	at    *positions
 	packs *backup.Queue
 	spare [][]byte
 }
 
-// portion is a slice with its log.
-type portion struct {
-	slice
-	log *backup.Log
-}
-
 func (r *reader) read(from func(*backup.Log) kafka.Offset) error {
-	r.from, r.tails = map[*backup.Log]kafka.Offset{}, map[backup.Link]*backup.Log{}
-	for _, log := range r.logs {
-		r.from[log] = log.Start
-		if from != nil {
-			r.from[log] = max(log.Start, from(log))
-		}
-	}
-	r.packs = backup.NewQueue(r.s.o.Runtime, smallInFlight)
-	indexes := backup.NewQueue(r.s.o.Runtime, smallInFlight)
-	for _, name := range slices.Sorted(maps.Keys(r.needed)) {
-		var x *index
-		var err error
-		indexes.Add(func() { x, err = r.s.index(r.ctx, name) }, func() error {
-			if err != nil {
-				return err
-			}
-			r.readPacks(name, x)
-			return r.packs.Err()
-		})
-	}
-	if err := cmp.Or(indexes.Wait(), r.packs.Wait()); err != nil {
+	r.at = newPositions(r.logs, from)
+	r.from = maps.Clone(r.at.next)
+	r.packs = backup.NewQueue(r.s.o.Runtime, cmp.Or(r.ahead, 2*r.s.parallelism()))
+	if err := cmp.Or(r.steps(r.ctx, r.queue), r.packs.Wait()); err != nil {
 		return err
+	}
+	if holes := r.at.finish(r.logs); r.stops && holes != nil {
+		return lossOf(holes)
 	}
 	var last []Chunk
 	for _, log := range r.logs {
-		if markers := closingMarkers(log, r.from[log], r.point.Time); markers != nil {
-			last = append(last, Chunk{log, markers})
+		var batches []byte
+		if f := r.fillers[log]; f != nil {
+			batches = f.finish(log, r.point.Time)
+		}
+		batches = append(batches, closingMarkers(log, r.from[log], r.point.Time)...)
+		if batches != nil {
+			last = append(last, Chunk{log, batches})
 		}
 	}
 	if last == nil {
@@ -132,65 +135,112 @@ func (r *reader) read(from func(*backup.Log) kafka.Offset) error {
 	return r.each(last)
 }
 
-// readPacks queues the packs of an index.
-func (r *reader) readPacks(name string, x *index) {
-	portions := make([][]portion, len(x.Packs))
-	for i, e := range x.Entries {
-		if r.needed[name].Bit(i) == 0 {
-			continue
+// queue begins to read a pack.
+func (r *reader) queue(s step) error {
+	s.portions = slices.DeleteFunc(slices.Clone(s.portions), func(p portion) bool { return p.end() <= r.from[p.log] })
+	if len(s.portions) == 0 {
+		return nil
+	}
+	buffer, err := takeBuffer(&r.spare), r.faults[s.Name]
+	var batches [][]byte
+	r.packs.Add(func() {
+		if trusted := r.trusts != nil && r.trusts(s.Name); err == nil && !trusted {
+			batches, err = r.readPack(s, &buffer)
 		}
-		link := backup.Link{Index: name, Entry: i}
-		log := cmp.Or(r.firsts[link], r.tails[e.Previous])
-		delete(r.tails, e.Previous)
-		r.tails[link] = log
-		for _, s := range e.Slices {
-			if s.End > r.from[log] {
-				portions[s.Pack] = append(portions[s.Pack], portion{s, log})
-			}
+	}, func() error {
+		r.spare = append(r.spare, buffer)
+		r.s.works.Store(err == nil)
+		return r.take(s, batches, err)
+	})
+	return r.packs.Err()
+}
+
+// take passes on the batches of a step's portions.
+func (r *reader) take(s step, batches [][]byte, fault error) error {
+	if foreign := r.verifies && errors.Is(fault, ErrKey); unlessLoss(fault) != nil && !foreign {
+		return fault
+	}
+	if fault != nil && r.failed != nil {
+		r.failed(s.Name, fault)
+	}
+	for _, p := range s.portions {
+		r.at.pass(p, fault)
+	}
+	if r.stops && r.at.holes != nil {
+		return lossOf(r.at.holes)
+	}
+	if batches == nil {
+		return nil
+	}
+	chunks, places := make([]Chunk, 0, len(batches)), make(map[*backup.Log]int, len(batches))
+	add := func(log *backup.Log, b []byte) {
+		if i, has := places[log]; has {
+			chunks[i].Batches = append(slices.Clip(chunks[i].Batches), b...)
+		} else {
+			places[log], chunks = len(chunks), append(chunks, Chunk{log, b})
 		}
 	}
-	for i, p := range x.Packs {
-		if portions[i] == nil {
-			continue
-		}
-		buffer := takeBuffer(&r.spare)
-		var chunks []Chunk
-		var err error
-		r.packs.Add(func() { chunks, err = r.readPack(p, portions[i], &buffer) }, func() error {
-			r.spare = append(r.spare, buffer)
-			r.s.works.Store(err == nil)
-			if err != nil {
-				return r.failed(portions[i], r.s.about(packs, p.Name, err))
+	for i, p := range s.portions {
+		if f := r.fillers[p.log]; f != nil {
+			if markers := f.abortBefore(p.From, r.point.Time); markers != nil {
+				add(p.log, markers)
 			}
-			return r.each(chunks)
-		})
+			f.note(batches[i])
+		}
+		add(p.log, batches[i])
 	}
+	return r.each(chunks)
 }
 
 // readPack reads the blocks from the first portion to the last.
-func (r *reader) readPack(p pack, portions []portion, buffer *[]byte) ([]Chunk, error) {
-	begin, end := p.Size, int64(0)
-	for _, s := range portions {
-		begin, end = min(begin, s.Position), max(end, s.Position+s.Size)
+func (r *reader) readPack(s step, buffer *[]byte) ([][]byte, error) {
+	begin, end := s.Size, int64(0)
+	for _, p := range s.portions {
+		begin, end = min(begin, p.Position), max(end, p.Position+p.Size)
 	}
-	e, first := r.s.envelope(packs, p.Name), begin/blockBytes
-	size := min(e.position(end/blockBytes+1), e.storedSize(p.Size)) - e.position(first)
-	*buffer = slices.Grow((*buffer)[:0], int(size))[:size]
-	err := r.s.try(r.ctx, func() error { return r.s.o.Bucket.Read(r.ctx, r.s.o.Prefix+e.name, e.position(first), *buffer) })
+	if r.verifies && r.point.Format == NewestFormat {
+		end = s.Size
+	}
+	content, err := r.s.readRange(r.ctx, s.pack, begin, end, buffer)
 	if err != nil {
 		return nil, err
+	}
+	batches := make([][]byte, len(s.portions))
+	for i, p := range s.portions {
+		if batches[i], err = restored(p, content[p.Position-begin:][:p.Size:p.Size], r.from[p.log]); err != nil {
+			return nil, r.s.about(packs, s.Name, fmt.Errorf("%w: %v: %w", ErrDamaged, p.log.Name(), err))
+		}
+	}
+	return batches, nil
+}
+
+// readRange returns a part of a pack's content. It reuses buffer.
+func (s *Store) readRange(ctx context.Context, p pack, begin, end int64, buffer *[]byte) ([]byte, error) {
+	e, first := s.envelope(packs, p.Name, NewestFormat), begin/blockBytes
+	size := min(e.position(end/blockBytes+1), e.storedSize(p.Size)) - e.position(first)
+	*buffer = slices.Grow((*buffer)[:0], int(size))[:size]
+	err := s.try(ctx, func() error { return s.o.Bucket.Read(ctx, s.o.Prefix+e.name, e.position(first), *buffer) })
+	if err != nil {
+		return nil, s.about(packs, p.Name, cmp.Or(s.explainFailure(ctx, p, err), err))
 	}
 	content, err := e.openBlocks(*buffer, first)
 	if err != nil {
-		return nil, err
+		return nil, s.about(packs, p.Name, err)
 	}
-	chunks := make([]Chunk, len(portions))
-	for i, s := range portions {
-		batches, err := restored(s, content[s.Position-first*blockBytes:][:s.Size:s.Size], r.from[s.log])
-		if err != nil {
-			return nil, fmt.Errorf("%w: %v: %w", ErrDamaged, s.log.Name(), err)
+	return content[begin-first*blockBytes:][:end-begin], nil
+}
+
+// explainFailure returns an error if a pack is too short. A read fails then as if the connection
+// had broken.
+func (s *Store) explainFailure(ctx context.Context, p pack, failure error) (err error) {
+	if IsLoss(failure) {
+		return nil
+	}
+	key := s.o.Prefix + s.path(packs, p.Name)
+	_ = s.o.Bucket.List(ctx, key, func(o objstore.Object) { // the caller has an error already
+		if o.Key == key {
+			err = s.compareSize(p, o.Size)
 		}
-		chunks[i] = Chunk{s.log, batches}
-	}
-	return chunks, nil
+	})
+	return err
 }

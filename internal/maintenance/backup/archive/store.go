@@ -27,6 +27,8 @@ type Options struct {
 	Prefix  string // empty, or ends with a slash
 	Key     []byte // nil, or 32 bytes
 	Runtime backup.Runtime
+	// Parallelism is how many packs are written at a time. Twice as many are read. 0 means 8.
+	Parallelism int
 }
 
 // Store has the points of one cluster. It is safe for concurrent use.
@@ -58,13 +60,13 @@ func (s *Store) Cluster() string { return s.cluster }
 // Clusters returns the IDs of the clusters that have points or an unfinished first copy.
 func Clusters(ctx context.Context, o Options) ([]string, error) {
 	s, found := Open(o, ""), map[string]bool{}
-	lists, err := s.listAll(ctx, string(points)+"/", string(progress)+"/")
+	names, err := s.listAll(ctx, string(points)+"/", string(progress)+"/")
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Concat(lists...) {
+	for _, name := range slices.Concat(names...) {
 		escaped, id, _ := strings.Cut(name, "/")
-		if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) {
+		if cluster, err := url.PathUnescape(escaped); err == nil && idPattern.MatchString(id) && id != fenceID {
 			found[cluster] = true
 		}
 	}
@@ -73,8 +75,24 @@ func Clusters(ctx context.Context, o Options) ([]string, error) {
 
 // Points returns the points that have not expired, with the oldest first.
 func (s *Store) Points(ctx context.Context) ([]Listed, error) {
-	all, _, err := s.unexpired(ctx, points)
-	return all, err
+	names, err := s.listAll(ctx, s.path(points, ""), s.path(horizons, ""), s.path(marks, ""))
+	if err != nil {
+		return nil, err
+	}
+	return listed(names[0], highest(names[1]), names[2]), nil
+}
+
+// listed returns the IDs in their order, without those below the horizon that have no mark.
+func listed(ids []string, horizon serial, marked []string) (all []Listed) {
+	for _, id := range ids {
+		l, ok := parseID(id)
+		_, isMarked := slices.BinarySearch(marked, id)
+		if ok && id != fenceID && (l.serial >= horizon || isMarked) {
+			all = append(all, l)
+		}
+	}
+	slices.SortFunc(all, func(a, b Listed) int { return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID)) })
+	return all
 }
 
 // At returns the last point at or before a time. For the zero time it returns the newest.
@@ -100,41 +118,35 @@ func (s *Store) Point(ctx context.Context, id string) (*backup.Point, error) {
 	return getJSON[backup.Point](ctx, s, states, id)
 }
 
-// unexpired returns the IDs of some kinds from the horizon on, in their order, and the horizon.
-func (s *Store) unexpired(ctx context.Context, kinds ...kind) (all []Listed, horizon serial, err error) {
-	paths := []string{s.path(horizons, "")}
-	for _, k := range kinds {
-		paths = append(paths, s.path(k, ""))
+// State reads the state of a point, or one that only a run can go on from.
+func (s *Store) State(ctx context.Context, id string) (*State, error) {
+	state, err := getJSON[State](ctx, s, states, id)
+	if err == nil && len(state.Cursors) != len(state.Logs) {
+		return nil, s.about(states, id, ErrDamaged)
 	}
-	lists, err := s.listAll(ctx, paths...)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, id := range slices.Concat(lists[1:]...) {
-		if l, ok := parseID(id); ok {
-			all = append(all, l)
-		}
-	}
-	horizon = highest(lists[0])
-	slices.SortFunc(all, func(a, b Listed) int { return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID)) })
-	return slices.DeleteFunc(all, func(l Listed) bool { return l.serial < horizon }), horizon, nil
+	return state, err
 }
 
 // horizon returns the serial below which all states have expired.
 func (s *Store) horizon(ctx context.Context) (serial, error) {
-	lists, err := s.listAll(ctx, s.path(horizons, ""))
-	return highest(lists[0]), err
+	names, err := s.listAll(ctx, s.path(horizons, ""))
+	return highest(names[0]), err
 }
 
-// limits returns the horizon, and the lowest origin that a run may go on from.
-func (s *Store) limits(ctx context.Context) (horizon, origin serial, _ error) {
-	lists, err := s.listAll(ctx, s.path(horizons, ""), s.path(origins, ""))
-	return highest(lists[0]), highest(lists[1]), err
+// limits says which states a run may go on from.
+type limits struct {
+	horizon, origin serial
+	fenced          bool // the store has format 2
+}
+
+func (s *Store) limits(ctx context.Context) (limits, error) {
+	names, err := s.listAll(ctx, s.path(horizons, ""), s.path(origins, ""))
+	return limits{highest(names[0]), highest(names[1]), slices.Contains(names[1], fenceOrigin)}, err
 }
 
 func highest(names []string) (most serial) {
 	for _, name := range names {
-		if s, ok := serialIn(name); ok {
+		if s, ok := serialIn(name); ok && name != fenceOrigin {
 			most = max(most, s)
 		}
 	}
@@ -146,7 +158,11 @@ func (s *Store) path(k kind, name string) string {
 	return string(k) + "/" + url.PathEscape(s.cluster) + "/" + name
 }
 
-func (s *Store) envelope(k kind, name string) *envelope { return newEnvelope(s.path(k, name), s.o.Key) }
+func (s *Store) envelope(k kind, name string, version int) *envelope {
+	return newEnvelope(s.path(k, name), s.o.Key, version)
+}
+
+func (s *Store) parallelism() int { return cmp.Or(s.o.Parallelism, inFlight) }
 
 // about names an object in an error, unless that is nil.
 func (s *Store) about(k kind, name string, err error) error {
@@ -182,13 +198,13 @@ func (s *Store) list(ctx context.Context, k kind) (map[string]int64, error) {
 
 // listAll returns the sorted names below each of some paths. It lists them at the same time.
 func (s *Store) listAll(ctx context.Context, paths ...string) ([][]string, error) {
-	lists, errs := make([][]string, len(paths)), make([]error, len(paths))
+	names, errs := make([][]string, len(paths)), make([]error, len(paths))
 	backup.Each(s.o.Runtime, len(paths), len(paths), func(i int) {
-		errs[i] = s.each(ctx, paths[i], func(name string, _ int64) { lists[i] = append(lists[i], name) })
-		slices.Sort(lists[i])
-		lists[i] = slices.Compact(lists[i])
+		errs[i] = s.each(ctx, paths[i], func(name string, _ int64) { names[i] = append(names[i], name) })
+		slices.Sort(names[i])
+		names[i] = slices.Compact(names[i])
 	})
-	return lists, cmp.Or(errs...)
+	return names, cmp.Or(errs...)
 }
 
 // each calls f for the objects below a path. After a failure, it may repeat some.
@@ -217,15 +233,21 @@ var compressors = sync.Pool{New: func() any {
 	return w
 }}
 
-func (s *Store) putJSON(ctx context.Context, k kind, name string, v any) error {
+func encodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	w := compressors.Get().(*gzip.Writer)
 	defer compressors.Put(w)
 	w.Reset(&b)
-	if err := errors.Join(json.NewEncoder(w).Encode(v), w.Close()); err != nil {
+	err := errors.Join(json.NewEncoder(w).Encode(v), w.Close())
+	return b.Bytes(), err
+}
+
+func (s *Store) putJSON(ctx context.Context, k kind, name string, version int, v any) error {
+	b, err := encodeJSON(v)
+	if err != nil {
 		return s.about(k, name, err)
 	}
-	return s.put(ctx, k, name, s.envelope(k, name).seal(nil, b.Bytes()))
+	return s.put(ctx, k, name, s.envelope(k, name, version).seal(nil, b))
 }
 
 var decompressors = sync.Pool{New: func() any { return new(gzip.Reader) }}
@@ -237,19 +259,25 @@ func getJSON[T any](ctx context.Context, s *Store, k kind, name string) (*T, err
 		return err
 	})
 	if err == nil {
-		b, err = s.envelope(k, name).open(b)
+		b, err = s.envelope(k, name, NewestFormat).open(b)
 	}
 	if err != nil {
 		return nil, s.about(k, name, err)
 	}
+	v, err := decodeJSON[T](b)
+	return v, s.about(k, name, err)
+}
+
+func decodeJSON[T any](b []byte) (*T, error) {
 	v := new(T)
 	r := decompressors.Get().(*gzip.Reader)
 	defer decompressors.Put(r)
-	if err = r.Reset(bytes.NewReader(b)); err == nil {
+	err := r.Reset(bytes.NewReader(b))
+	if err == nil {
 		err = json.NewDecoder(io.LimitReader(r, maxJSON)).Decode(v)
 	}
 	if err != nil {
-		return nil, s.about(k, name, fmt.Errorf("%w: %w", ErrDamaged, err))
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return v, nil
 }

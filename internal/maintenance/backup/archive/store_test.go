@@ -3,6 +3,7 @@ package archive
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -23,28 +24,47 @@ func (serialRuntime) Now() time.Time            { return time.Time{} }
 func (serialRuntime) Sleep(time.Duration)       {}
 func (serialRuntime) Go(f func()) (wait func()) { return f }
 
-// testStore has a run that copies two logs.
+// testStore has a run that copies some logs, with a fast clock.
 type testStore struct {
 	*Store
-	t       *testing.T
+	t       testing.TB
 	w       *Writer
+	checker *Checker
 	now     time.Time
 	logs    []backup.Log
 	chains  []*Chain
-	batches map[string][][]byte // by topic and offset
+	batches map[string][][]byte // by topic and offset; nil keeps none
+	checked Checked
+	epoch   kafka.LeaderEpoch // of its batches
 }
 
-func newTestStore(t *testing.T, key []byte) *testStore {
+func eachFormat(t *testing.T, test func(*testing.T, *testStore)) {
+	for _, format := range []int{FirstFormat, NewestFormat} {
+		for _, key := range [][]byte{nil, testKey} {
+			t.Run(fmt.Sprint("format ", format, ", key ", key != nil), func(t *testing.T) { test(t, newTestStore(t, format, key)) })
+		}
+	}
+}
+
+func newTestStore(t testing.TB, format int, key []byte) *testStore {
 	s := &testStore{
 		Store: Open(Options{Bucket: new(objstoretest.Faulty), Prefix: "p/", Key: key, Runtime: serialRuntime{}}, "cluster"), t: t,
-		now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), batches: map[string][][]byte{},
-		logs: []backup.Log{{Topic: "a"}, {Topic: "b"}}, chains: []*Chain{{Topic: "a"}, {Topic: "b"}},
+		now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), batches: map[string][][]byte{}, epoch: kafka.NoLeaderEpoch,
 	}
-	s.w = s.NewWriter(t.Context(), "01")
-	s.w.PackBytes = 4 * blockBytes
+	s.setLogs("a", "b")
+	s.w, s.checker = s.NewWriter(t.Context(), "01"), s.NewChecker()
+	s.w.PackBytes, s.w.NewFormat = 4*blockBytes, format
 	_, err := s.w.Resume(slog.Default())
 	s.must(err)
 	return s
+}
+
+// setLogs begins new copies.
+func (s *testStore) setLogs(topics ...string) {
+	s.logs, s.chains = nil, nil
+	for i, topic := range topics {
+		s.logs, s.chains = append(s.logs, backup.Log{Topic: topic, TopicID: kafka.TopicID{1, byte(i)}}), append(s.chains, new(Chain))
+	}
 }
 
 func (s *testStore) must(err error) {
@@ -54,31 +74,92 @@ func (s *testStore) must(err error) {
 	}
 }
 
-// addPoint appends batches with values of a size to both logs.
+// addPoint appends batches with values of a size to all logs.
 func (s *testStore) addPoint(batches, size int) string {
-	for i := range 2 * batches {
-		log := &s.logs[i%2]
-		builder := record.NewBuilder(record.DefaultBatchOptions(log.End))
-		builder.Append(0, nil, bytes.Repeat([]byte(log.Topic), size))
-		b, err := builder.Build()
-		s.must(err)
-		s.w.Append(s.chains[i%2], 0, log.End, b)
-		s.batches[log.Topic], log.End = append(s.batches[log.Topic], b), log.End+1
+	for i := range len(s.logs) * batches {
+		s.write(i%len(s.logs), size)
 	}
+	return s.commit()
+}
+
+func (s *testStore) write(number, size int) {
+	o := record.DefaultBatchOptions(s.logs[number].End)
+	o.LeaderEpoch = s.epoch
+	builder := record.NewBuilder(o)
+	builder.Append(0, nil, bytes.Repeat([]byte(s.logs[number].Topic[:1]), size))
+	b, err := builder.Build()
+	s.must(err)
+	s.append(number, b)
+}
+
+func (s *testStore) append(number int, b record.Batch) {
+	log := &s.logs[number]
+	s.w.Append(s.chains[number], kafka.TopicIDPartition{TopicID: log.TopicID, Partition: log.Partition}, 0, log.End, b)
+	log.End, log.LastEpoch = b.NextOffset(), b.PartitionLeaderEpoch()
+	if s.batches != nil {
+		s.batches[log.Topic] = append(s.batches[log.Topic], b)
+	}
+}
+
+func (s *testStore) commit() string { return s.commitWith(backup.Settings{}) }
+
+// commitWith completes a point a minute after the last, and then merges, as a run does.
+func (s *testStore) commitWith(settings backup.Settings) string {
 	s.w.Flush()
 	for i, c := range s.chains {
-		s.logs[i].Last = c.Last
+		s.logs[i].Last, s.logs[i].Copy, s.logs[i].Earlier = c.Last, c.Copy, c.Earlier
 	}
 	s.now = s.now.Add(time.Minute)
-	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now}, Logs: s.logs}, Cursors: make([]Cursor, 2)}
+	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now}, Settings: settings, Logs: s.logs}, Cursors: make([]Cursor, len(s.logs)), Checked: s.checked}
 	s.must(s.w.CommitPoint(state))
+	for merged := true; merged; {
+		var err error
+		merged, err = s.w.Merge(state, s.checker)
+		s.must(err)
+	}
 	return state.ID
+}
+
+// read returns the batches of each topic.
+func (s *testStore) read(c *Contents) map[string][][]byte {
+	got := map[string][][]byte{}
+	s.must(c.Read(s.t.Context(), nil, func(chunks []Chunk) error {
+		for _, chunk := range chunks {
+			for b, rest, _ := record.Next(slices.Clone(chunk.Batches)); b != nil; b, rest, _ = record.Next(rest) {
+				got[chunk.Log.Topic] = append(got[chunk.Log.Topic], b)
+			}
+		}
+		return nil
+	}))
+	return got
+}
+
+// expectWhole checks that a point has what was written.
+func (s *testStore) expectWhole(id string) *Contents {
+	s.t.Helper()
+	c, err := s.contents(id, nil)
+	s.must(err)
+	got := s.read(c)
+	for _, log := range c.logs {
+		if want := s.batches[log.Topic][log.Start:log.End]; !slices.EqualFunc(got[log.Topic], want, bytes.Equal) {
+			s.t.Fatalf("point %s has %d batches of %s, which differ from the %d that were written", id, len(got[log.Topic]), log.Topic, len(want))
+		}
+	}
+	return c
+}
+
+// flip damages an object.
+func (s *testStore) flip(key string) {
+	b, err := s.o.Bucket.ReadAll(s.t.Context(), key, maxJSON)
+	s.must(err)
+	b[len(b)/2] ^= 1
+	s.must(s.o.Bucket.Put(s.t.Context(), key, objstore.Bytes(b)))
 }
 
 func (s *testStore) keys(k kind) (all []string) {
 	s.must(s.o.Bucket.List(s.t.Context(), "p/"+string(k), func(o objstore.Object) { all = append(all, o.Key) }))
 	slices.Sort(all)
-	return all
+	return slices.DeleteFunc(all, func(key string) bool { return strings.HasSuffix(key, fenceID) })
 }
 
 func (s *testStore) contents(id string, only func(*backup.Log) bool) (*Contents, error) {
@@ -90,8 +171,7 @@ func (s *testStore) contents(id string, only func(*backup.Log) bool) (*Contents,
 }
 
 func TestReadOneLogFromAnyOffset(t *testing.T) {
-	for _, key := range [][]byte{nil, testKey} {
-		s := newTestStore(t, key)
+	eachFormat(t, func(t *testing.T, s *testStore) {
 		s.addPoint(5, 40_000)
 		c, err := s.contents(s.addPoint(5, 30_000), func(l *backup.Log) bool { return l.Topic == "b" })
 		s.must(err)
@@ -105,11 +185,11 @@ func TestReadOneLogFromAnyOffset(t *testing.T) {
 				t.Errorf("from %d: got %d bytes, want %d", from, len(got), len(want))
 			}
 		}
-	}
+	})
 }
 
 func TestBadObjectIsNamed(t *testing.T) {
-	s, ctx := newTestStore(t, nil), t.Context()
+	s, ctx := newTestStore(t, FirstFormat, nil), t.Context()
 	s.addPoint(2, 10)
 	id := s.addPoint(2, 10)
 	check := func(key, fault string) {
@@ -146,8 +226,10 @@ func TestBadObjectIsNamed(t *testing.T) {
 	}
 }
 
-func TestExpireRemovesWhatNoPointNeeds(t *testing.T) {
-	s, ctx := newTestStore(t, nil), t.Context()
+func TestExpireRemovesWhatNoPointNeeds(t *testing.T) { eachFormat(t, expireUnneeded) }
+
+func expireUnneeded(t *testing.T, s *testStore) {
+	ctx := t.Context()
 	s.addPoint(2, 10)
 	s.addPoint(2, 10)
 	s.logs[0].Start, s.logs[1].Start = 4, 3
@@ -155,8 +237,8 @@ func TestExpireRemovesWhatNoPointNeeds(t *testing.T) {
 	s.must(s.o.Bucket.Put(ctx, "p/packs/cluster/notes.txt", objstore.Bytes(nil)))
 	before := s.keys(packs)
 	for _, dryRun := range []bool{true, false} {
-		e, err := s.Expire(ctx, s.now.Add(time.Hour), dryRun)
-		if err != nil || len(e.Points) != 2 || len(e.Kept) != 1 || e.Objects != 6 {
+		e, err := s.Expire(ctx, Keep{All: s.now.Add(time.Hour)}, dryRun)
+		if err != nil || len(e.Points) != 2 || len(e.Kept) != 1 || e.Objects != map[int]int{FirstFormat: 6, NewestFormat: 5}[s.w.format] {
 			t.Fatalf("dry run %v: %+v, %v", dryRun, e, err)
 		}
 	}
@@ -170,24 +252,30 @@ func TestExpireRemovesWhatNoPointNeeds(t *testing.T) {
 	}
 }
 
-func TestExpireKeepsTheLastGoodPoint(t *testing.T) {
-	s, ctx := newTestStore(t, nil), t.Context()
+func TestExpireKeepsTheLastGoodPoint(t *testing.T) { eachFormat(t, expireDamaged) }
+
+func expireDamaged(t *testing.T, s *testStore) {
+	ctx := t.Context()
 	s.addPoint(2, 10)
 	s.addPoint(2, 10)
+	s.flip(s.keys(packs)[1])
+	if _, err := s.Expire(ctx, Keep{All: s.now}, false); !errors.Is(err, ErrDamaged) {
+		t.Fatal(err)
+	}
 	s.must(s.o.Bucket.Delete(ctx, s.keys(packs)[1]))
-	if _, err := s.Expire(ctx, s.now, false); !errors.Is(err, objstore.ErrMissing) || len(s.keys(points)) != 2 || s.keys(horizons) != nil {
+	if _, err := s.Expire(ctx, Keep{All: s.now}, false); !errors.Is(err, objstore.ErrMissing) || len(s.keys(points)) != 2 || s.keys(horizons) != nil {
 		t.Fatalf("%v, with the points %v", err, s.keys(points))
 	}
 	// The way out is a full copy.
-	s.logs, s.chains = []backup.Log{{Topic: "a"}, {Topic: "b"}}, []*Chain{{}, {}}
+	s.setLogs("a", "b")
 	s.addPoint(4, 10)
-	if e, err := s.Expire(ctx, s.now, false); err != nil || len(e.Points) != 2 {
+	if e, err := s.Expire(ctx, Keep{All: s.now}, false); err != nil || len(e.Points) != 2 {
 		t.Errorf("%+v, %v", e, err)
 	}
 }
 
 func TestClockGoesBack(t *testing.T) {
-	s := newTestStore(t, nil)
+	s := newTestStore(t, NewestFormat, nil)
 	s.addPoint(1, 10)
 	s.now = s.now.Add(-time.Hour)
 	id := s.addPoint(1, 10)
@@ -198,7 +286,7 @@ func TestClockGoesBack(t *testing.T) {
 }
 
 func TestOtherRunsGoOnFromFullCopy(t *testing.T) {
-	service, full := newTestStore(t, nil), newTestStore(t, nil)
+	service, full := newTestStore(t, NewestFormat, nil), newTestStore(t, NewestFormat, nil)
 	service.addPoint(1, 10)
 	full.w = service.NewWriter(t.Context(), "02")
 	_, err := full.w.Resume(slog.Default())

@@ -11,14 +11,14 @@ import (
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
-// walk follows the links of logs from the newest index to the oldest. It reads each index once.
+// walk follows the links of logs in format 1, from the newest index back. It reads each once.
 type walk struct {
 	s   *Store
 	ctx context.Context
-	// found gets each entry that a log needs. The entry has only the slices from its start on.
+	// found gets each entry that a log needs.
 	found func(link backup.Link, x *index, e entry, log *backup.Log)
 	// lost gets each log that needs a missing or damaged index.
-	lost func(log *backup.Log, err error)
+	lost func(Hole)
 
 	unread []string // the names of the store's indexes, sorted
 	wanted map[string]map[int]want
@@ -85,12 +85,11 @@ func (w *walk) take(name string, x *index, err error) error {
 		by := wanted[i]
 		switch {
 		case err != nil:
-			w.lost(by.log, err)
+			w.lost(Hole{by.log, by.log.Start, by.end, err})
 		case i < 0 || i >= len(x.Entries) || x.Entries[i].end() != by.end:
-			w.lost(by.log, w.s.about(indexes, name, fmt.Errorf("%w: it lacks offset %d of %v", ErrDamaged, by.end-1, by.log.Name())))
+			w.lost(Hole{by.log, by.log.Start, by.end, w.s.about(indexes, name, fmt.Errorf("%w: it lacks offset %d of %v", ErrDamaged, by.end-1, by.log.Name()))})
 		default:
 			e := x.Entries[i]
-			e.Slices = slices.DeleteFunc(e.Slices, func(s slice) bool { return s.End <= by.log.Start })
 			w.found(backup.Link{Index: name, Entry: i}, x, e, by.log)
 			w.want(e.Previous, want{by.log, e.From})
 		}

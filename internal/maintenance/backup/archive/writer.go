@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,10 +18,15 @@ import (
 type Writer struct {
 	// PackBytes and IndexSlices are the sizes at which a pack and an index are full.
 	PackBytes, IndexSlices int
+	// NewFormat is the format of a store that has no state yet.
+	NewFormat int
 
 	s       *Store
 	ctx     context.Context
 	run     string
+	format  int
+	fenced  bool   // the store has the objects of Upgrade
+	parent  string // the ID of the state that it goes on from, or "" if it uses none of its objects
 	base    serial
 	origin  serial // see State.Origin
 	issued  serial // of its last state, which may have failed
@@ -31,9 +37,12 @@ type Writer struct {
 	uploads *backup.Queue
 	spare   [][]byte // buffers of finished uploads
 
-	index  index
-	chains []*Chain // those of its entries
-	slices int
+	slices int    // in the open index
+	linker linker // in format 1
+	// These are for format 2.
+	open   layer
+	layers []backup.Layer
+	copies int64
 }
 
 // Lane separates batches that expire at different times. A pack stays until all of its have.
@@ -41,6 +50,7 @@ type Lane int
 
 // lane is a pack that is being filled.
 type lane struct {
+	id    Lane
 	bytes []byte
 	parts map[*Chain]*part
 }
@@ -56,9 +66,13 @@ type part struct {
 
 // Chain is the stored copy of one log.
 type Chain struct {
-	Topic string
-	// Last leads to all of its batches, after a Flush.
+	// Last leads to all of its batches in format 1, after a Flush.
 	Last backup.Link
+	// Copy and Earlier are as in backup.Log. The first Append sets Copy.
+	Copy    int64
+	Earlier []backup.Stretch
+
+	id kafka.TopicIDPartition
 
 	lane  *lane // that has its last batches, or nil
 	entry int   // in the open index, plus one
@@ -67,51 +81,74 @@ type Chain struct {
 var (
 	errOvertaken = errors.New("the point that this run went on from has expired, so it goes on from the newest one")
 	errReplaced  = errors.New("another run has made a full copy, so this one goes on from that")
+	errUpgraded  = errors.New("the store has been upgraded, so this run copies everything again")
 )
 
 // NewWriter returns the Writer of a run. No other run may have its name, which is hexadecimal.
 func (s *Store) NewWriter(ctx context.Context, run string) *Writer {
-	return &Writer{PackBytes: 8 << 20, IndexSlices: 20_000, s: s, ctx: ctx, run: run, uploads: backup.NewQueue(s.o.Runtime, inFlight)}
+	return &Writer{PackBytes: 8 << 20, IndexSlices: 20_000, NewFormat: NewestFormat, s: s, ctx: ctx, run: run, uploads: backup.NewQueue(s.o.Runtime, inFlight)}
 }
 
 // Resume forgets all that wasn't committed. It returns the newest intact state, or an empty one.
 func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	w.Close()
-	w.uploads, w.lanes, w.err = backup.NewQueue(w.s.o.Runtime, inFlight), map[Lane]*lane{}, nil
-	w.index, w.chains, w.slices = index{}, nil, 0
-	all, horizon, err := w.s.unexpired(w.ctx, points, progress)
+	*w = Writer{
+		PackBytes: w.PackBytes, IndexSlices: w.IndexSlices, NewFormat: w.NewFormat, s: w.s, ctx: w.ctx, run: w.run,
+		format: w.format, origin: w.origin, issued: w.issued, objects: w.objects,
+		uploads: backup.NewQueue(w.s.o.Runtime, w.s.parallelism()), lanes: map[Lane]*lane{},
+	}
+	names, err := w.s.listAll(w.ctx, w.s.path(points, ""), w.s.path(progress, ""), w.s.path(horizons, ""))
 	if err != nil {
 		return nil, err
 	}
-	_, origin, err := w.s.limits(w.ctx)
+	is, err := w.s.limits(w.ctx)
 	if err != nil {
 		return nil, err
 	}
-	w.origin = max(w.origin, origin) // its own full copy may be unfinished
+	horizon, hasFence := highest(names[2]), slices.Contains(names[0], fenceID)
+	all := listed(slices.Concat(names[0], names[1]), horizon, nil)
+	w.origin, w.fenced = max(w.origin, is.origin), is.fenced && hasFence // its own full copy may be unfinished
+	switch {
+	case is.fenced || hasFence:
+		w.format = NewestFormat
+	case all == nil:
+		w.format = cmp.Or(w.format, w.NewFormat)
+	default:
+		w.format = max(w.format, FirstFormat)
+	}
+	w.base = horizon
+	return w.adoptNewest(all, log)
+}
+
+func (w *Writer) adoptNewest(all []Listed, log backup.Logger) (*State, error) {
 	for _, l := range slices.Backward(all) {
-		w.base, w.issued = l.serial, max(w.issued, l.serial)
-		state, err := getJSON[State](w.ctx, w.s, states, l.ID)
-		if err == nil && len(state.Cursors) != len(state.Logs) {
-			err = w.s.about(states, l.ID, ErrDamaged)
-		}
+		w.issued = max(w.issued, l.serial)
+		state, err := w.s.State(w.ctx, l.ID)
 		switch {
 		case IsLoss(err):
 			log.Warn("could not read the last point; going on from an earlier one", "error", err)
 		case err != nil:
 			return nil, err
+		case w.format == NewestFormat && state.Format != NewestFormat:
+			log.Info("copying everything again, because the store has been upgraded")
+			w.base = l.serial
+			return &State{Point: backup.Point{Summary: backup.Summary{Cluster: state.Cluster}}, Term: state.Term}, nil
 		case state.Origin >= w.origin:
-			w.origin = state.Origin
+			w.format, w.origin, w.base, w.parent = max(w.format, state.Format), state.Origin, l.serial, l.ID
+			w.layers, w.copies = slices.Clone(state.Layers), state.Copies
 			state.Renewals = slices.DeleteFunc(state.Renewals, func(r Renewal) bool { return r.Stopped == droppedRenewal })
 			return state, nil
 		}
 	}
-	w.base = horizon
 	return new(State), nil
 }
 
 // BeginFull follows Resume if the run drops that state. After its first point, all other runs drop
 // theirs too. Their points would otherwise keep needing the damaged or unwanted objects.
-func (w *Writer) BeginFull() { w.origin = max(w.origin, w.issued) + 1 }
+func (w *Writer) BeginFull() { w.origin, w.parent, w.layers = max(w.origin, w.issued)+1, "", nil }
+
+// Parent returns the ID of the state that the run has last stored or gone on from, or "".
+func (w *Writer) Parent() string { return w.parent }
 
 // Close waits for the uploads.
 func (w *Writer) Close() { _ = w.uploads.Wait() } // no state names them
@@ -120,9 +157,14 @@ func (w *Writer) Close() { _ = w.uploads.Wait() } // no state names them
 func (w *Writer) Err() error { return cmp.Or(w.err, w.uploads.Err()) }
 
 // Append copies a batch to the end of a chain. from is where the chain has ended so far.
-func (w *Writer) Append(c *Chain, to Lane, from kafka.Offset, b record.Batch) {
+func (w *Writer) Append(c *Chain, id kafka.TopicIDPartition, to Lane, from kafka.Offset, b record.Batch) {
+	c.id = id
+	if c.Copy == 0 && w.format == NewestFormat {
+		w.copies++
+		c.Copy = w.copies
+	}
 	if w.lanes[to] == nil {
-		w.lanes[to] = &lane{parts: map[*Chain]*part{}}
+		w.lanes[to] = &lane{id: to, parts: map[*Chain]*part{}}
 	}
 	l := cmp.Or(c.lane, w.lanes[to]) // in another lane, the batch could overtake its predecessors
 	if len(l.bytes)+len(b) > w.PackBytes {
@@ -145,20 +187,28 @@ func (w *Writer) upload(l *lane) {
 	if len(l.parts) == 0 {
 		return
 	}
-	byTopic := func(a, b *part) int { return cmp.Or(cmp.Compare(a.chain.Topic, b.chain.Topic), a.number-b.number) }
+	inOrder := func(a, b *part) int { return cmp.Or(byPartition(a.chain.id, b.chain.id), a.number-b.number) }
+	parts := slices.SortedFunc(maps.Values(l.parts), inOrder)
 	var pieces [][]byte
+	var rows []row
 	var size int64
-	for _, p := range slices.SortedFunc(maps.Values(l.parts), byTopic) {
-		position := size
+	for _, p := range parts {
+		position, c := size, p.chain
 		for _, span := range p.spans {
 			pieces = append(pieces, l.bytes[span[0]:span[1]])
 			size += int64(span[1] - span[0])
 		}
-		w.note(p, slice{Pack: len(w.index.Packs), Position: position, Size: size - position, End: p.end})
+		rows, c.lane = append(rows, row{c.id.TopicID, c.id.Partition, extent{c.Copy, p.from, p.end, position, size - position}}), nil
 	}
 	name := w.nextName()
-	w.index.Packs = append(w.index.Packs, pack{name, size})
-	sealed := w.s.envelope(packs, name).seal(takeBuffer(&w.spare), pieces...)
+	if w.format == FirstFormat {
+		w.linker.add(pack{name, size}, parts, rows)
+	} else {
+		entry, table := describePack(name, l.id, rows)
+		w.open.Packs, pieces = append(w.open.Packs, entry), append(pieces, table)
+	}
+	w.slices += len(rows)
+	sealed := w.s.envelope(packs, name, w.format).seal(takeBuffer(&w.spare), pieces...)
 	l.bytes = l.bytes[:0]
 	clear(l.parts)
 
@@ -185,29 +235,25 @@ func (w *Writer) nextName() string {
 	return newName(w.base, w.run, w.objects)
 }
 
-// note adds a part to the open index.
-func (w *Writer) note(p *part, s slice) {
-	c := p.chain
-	if c.entry == 0 {
-		w.index.Entries, w.chains = append(w.index.Entries, entry{Previous: c.Last, From: p.from}), append(w.chains, c)
-		c.entry = len(w.chains)
-	}
-	e := &w.index.Entries[c.entry-1]
-	e.Slices, c.lane = append(e.Slices, s), nil
-	w.slices++
+func byPartition(a, b kafka.TopicIDPartition) int {
+	return cmp.Or(bytes.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Partition, b.Partition))
 }
 
 func (w *Writer) uploadIndex() {
 	if w.slices == 0 {
 		return
 	}
-	name, full := w.nextName(), w.index
-	for i, c := range w.chains {
-		c.Last, c.entry = backup.Link{Index: name, Entry: i}, 0
-	}
-	w.index, w.chains, w.slices = index{}, nil, 0
+	name := w.nextName()
 	var err error
-	w.uploads.Add(func() { err = w.s.putJSON(w.ctx, indexes, name, full) }, func() error { return err })
+	if w.format == FirstFormat {
+		full := w.linker.takeIndex(name)
+		w.uploads.Add(func() { err = w.s.putJSON(w.ctx, indexes, name, FirstFormat, full) }, func() error { return err })
+	} else {
+		full := w.open
+		w.open, w.layers = layer{}, append(w.layers, backup.Layer{Name: name, Extents: w.slices})
+		w.uploads.Add(func() { err = w.s.putLayer(w.ctx, name, full) }, func() error { return err })
+	}
+	w.slices = 0
 }
 
 // Flush begins to store all batches, and sets the last link of each chain.
@@ -230,35 +276,51 @@ func (w *Writer) CommitProgress(s *State) error {
 	return w.err
 }
 
+// Locate waits for the uploads, and lets a point find its batches. It must follow a Flush.
+func (w *Writer) Locate(p *backup.Point) error {
+	if w.format == NewestFormat {
+		p.Format, p.Parent, p.Layers = w.format, w.parent, slices.Clone(w.layers)
+	}
+	return cmp.Or(w.err, w.uploads.Wait())
+}
+
 // commit has the run's half of the rules in expire.go.
 func (w *Writer) commit(as kind, s *State) error {
-	if err := cmp.Or(w.err, w.uploads.Wait()); err != nil {
+	if err := w.Locate(&s.Point); err != nil {
 		return err
+	}
+	if w.format == NewestFormat && !w.fenced {
+		if err := w.s.Upgrade(w.ctx); err != nil {
+			return err
+		}
 	}
 	s.Time = s.Time.UTC().Truncate(time.Millisecond)
 	w.issued = max(serial(s.Time.UnixMilli()), w.issued+1, w.base+1)
-	s.ID, s.Cluster, s.Origin = newID(s.Time, w.issued, w.run), cmp.Or(s.Cluster, w.s.cluster), w.origin
-	for _, log := range s.Dropped {
-		s.Renewals = slices.Insert(s.Renewals, 0, Renewal{log, Cursor{Stopped: droppedRenewal}})
+	s.ID, s.Cluster, s.Origin, s.Copies = newID(s.Time, w.issued, w.run), cmp.Or(s.Cluster, w.s.cluster), w.origin, w.copies
+	if w.format == FirstFormat {
+		for _, log := range s.Dropped {
+			s.Renewals = slices.Insert(s.Renewals, 0, Renewal{log, Cursor{Stopped: droppedRenewal}})
+		}
 	}
-	if err := w.s.putJSON(w.ctx, states, s.ID, s); err != nil {
+	if err := w.s.putJSON(w.ctx, states, s.ID, w.format, s); err != nil {
 		return err
 	}
-	horizon, origin, err := w.s.limits(w.ctx)
-	if err != nil {
+	is, err := w.s.limits(w.ctx)
+	switch {
+	case err != nil:
 		return err
-	}
-	if origin > w.origin {
+	case is.fenced && w.format == FirstFormat:
+		return errUpgraded
+	case is.origin > w.origin:
 		return errReplaced
-	}
-	if horizon > w.base {
+	case is.horizon > w.base:
 		return errOvertaken
 	}
-	w.base, w.spare = w.issued, nil
-	if err := w.s.putJSON(w.ctx, as, s.ID, s.Summary); err != nil {
+	w.base, w.parent, w.fenced, w.spare = w.issued, s.ID, is.fenced, nil
+	if err := w.s.putJSON(w.ctx, as, s.ID, w.format, s.Summary); err != nil {
 		return err
 	}
-	if as == points && w.origin > origin {
+	if as == points && w.origin > is.origin {
 		return w.s.put(w.ctx, origins, w.origin.String(), nil)
 	}
 	return nil

@@ -2,86 +2,165 @@ package capture
 
 import (
 	"context"
-	"sync/atomic"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 )
 
-// checkEvery is how often a run looks whether the objects that it builds on still exist. After
-// the loss of one, no later point could be restored.
-const checkEvery = 24 * time.Hour
+// After the loss of an object, no later point could be restored. So a run checks in three ways:
+//
+//  1. Before each point, it probes a few of the objects that it builds on.
+//  2. At its start and once a day, it surveys whether all of them exist.
+//  3. It reads them all slowly. scrub.go does that.
+//
+// Any suspicion makes the next point wait for a new survey. Its findings stop the copies that have
+// lost something. Until new ones replace them, the points name those partitions as behind.
 
-// objectCheck runs beside the copy, because it takes minutes in a large store.
-type objectCheck struct {
-	logs         map[*archive.Chain]*backup.Log
-	cancel, wait func()
+const surveyEvery = 24 * time.Hour
 
-	done atomic.Bool // after the results are set
-	lost map[*backup.Log]error
-	err  error
+// checks has the state of a run's checks.
+type checks struct {
+	checker  *archive.Checker
+	survey   *survey // nil unless one has begun
+	surveyed time.Time
+	suspects bool            // no point may follow before a survey has succeeded
+	reported map[string]bool // the errors of bad objects
+
+	scrub    *scrub // nil unless one has begun
+	scrubbed archive.Checked
+	scrubAt  time.Time // after a failure
 }
 
-// beginCheck checks the state that was just stored or resumed, if that is due.
-func (r *runner) beginCheck(id string) {
-	if r.check != nil || r.rt.Now().Sub(r.checked) < checkEvery {
-		return
+// survey runs beside the copy, because it takes minutes in a large store.
+type survey struct {
+	job
+	logs     map[*archive.Chain]*backup.Log
+	findings *archive.Findings
+}
+
+// beginSurvey checks the copies as they are now, if that is due.
+func (r *runner) beginSurvey() error {
+	if r.survey != nil || r.rt.Now().Sub(r.surveyed) < surveyEvery {
+		return nil
 	}
-	r.checked = r.rt.Now()
-	if id == "" { // the store is new
-		return
+	state := r.state()
+	if err := r.writer.Locate(&state.Point); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithCancel(r.ctx)
-	k := &objectCheck{logs: map[*archive.Chain]*backup.Log{}, cancel: cancel}
-	var logs []*backup.Log
-	for _, p := range r.partitions {
-		for _, c := range p.copies() {
-			log, _ := c.describe(p)
-			logs, k.logs[c.chain] = append(logs, &log), &log
+	r.surveyed, state.ID = r.rt.Now(), r.writer.Parent()
+	for _, renewal := range state.Renewals {
+		state.Logs = append(state.Logs, renewal.Log)
+	}
+	v, renewals := &survey{logs: map[*archive.Chain]*backup.Log{}}, state.Logs[len(r.partitions):]
+	for i, p := range r.partitions {
+		v.logs[p.current.chain] = &state.Logs[i]
+		if p.next != nil {
+			v.logs[p.next.chain], renewals = &renewals[0], renewals[1:]
 		}
 	}
-	r.check = k
-	k.wait = r.rt.Go(func() {
-		k.lost, k.err = r.store.Check(ctx, id, logs)
-		k.done.Store(true)
+	r.survey = v
+	checker := r.checker
+	r.start(&v.job, func(ctx context.Context) (err error) {
+		v.findings, err = checker.Survey(ctx, &state.Point)
+		return err
 	})
+	return nil
 }
 
-// finishCheck empties the copies that need a lost object. Only a single run waits long for that.
-func (r *runner) finishCheck() {
-	k := r.check
-	if k == nil {
-		return
+// check precedes a point.
+func (r *runner) check() error {
+	if err := r.finishScrub(); err != nil {
+		return err
 	}
-	for !k.done.Load() && !r.o.Once {
-		if r.rt.Now().Sub(r.checked) > r.o.Patience || r.ctx.Err() != nil {
-			return
+	if err := r.checker.Probe(r.ctx, r.writer); err != nil {
+		r.o.Log.Warn("the state of the last point is missing; checking the other objects", "error", err)
+		r.noteLost(1)
+	}
+	r.suspects = r.checker.TakeSuspicion() || r.suspects
+	if r.suspects {
+		r.cancelSurvey()
+		if err := r.beginSurvey(); err != nil {
+			return err
 		}
-		r.rt.Sleep(shortestPause / 5)
 	}
-	k.wait()
-	k.cancel()
-	r.check = nil
-	if k.err != nil && r.ctx.Err() == nil {
-		r.o.Log.Warn("could not check the older objects", "error", k.err)
-		r.checked = r.checked.Add(time.Hour - checkEvery)
+	return r.finishSurvey()
+}
+
+// finishSurvey only waits long in a single run, or after a suspicion.
+func (r *runner) finishSurvey() error {
+	v, limit := r.survey, r.o.Patience
+	if r.o.Once || r.suspects {
+		limit = 0
+	}
+	if v == nil || !r.await(&v.job, limit) {
+		return r.ctx.Err()
+	}
+	v.stop()
+	r.survey = nil
+	err := v.err
+	if err == nil {
+		r.stopDamaged(v)
+		err = r.writer.Repair(v.findings)
+	}
+	switch {
+	case err == nil:
+		r.suspects = false
+	case r.suspects || r.ctx.Err() != nil:
+		return err
+	default:
+		r.o.Log.Warn("could not check the older objects", "error", err)
+		r.surveyed = r.surveyed.Add(time.Hour - surveyEvery)
+	}
+	return nil
+}
+
+func (r *runner) stopDamaged(v *survey) {
+	bad := map[string]bool{}
+	for _, err := range v.findings.Flaws {
+		bad[err.Error()] = true
+		if !r.reported[err.Error()] {
+			r.o.Log.Warn("an index or a list is missing or damaged; writing it again if its packs are known", "error", err)
+		}
 	}
 	for _, p := range r.partitions {
 		for _, c := range p.copies() {
-			if err := k.lost[k.logs[c.chain]]; err != nil {
-				r.o.Log.Warn("an object is missing or damaged; copying its partition again", "partition", p.name().String(), "error", err)
-				*c = *newCopy(p.topic, 0)
+			err := v.findings.Lost[v.logs[c.chain]]
+			if err == nil {
+				continue
 			}
+			bad[err.Error()] = true
+			if c.Stopped != stoppedByLoss && c.Stopped != stoppedByFork {
+				r.o.Log.Warn("an object is missing or damaged; copying its partition again", "partition", p.name().String(), "error", err)
+				c.Stopped = stoppedByLoss
+			}
+			c.rewound = true // the part before a fork may be the lost one
 		}
+	}
+	fresh := slices.DeleteFunc(slices.Sorted(maps.Keys(bad)), func(text string) bool { return r.reported[text] })
+	r.reported = bad
+	r.noteLost(len(fresh))
+}
+
+func (r *runner) noteLost(objects int) {
+	if r.o.Lost != nil {
+		r.o.Lost(objects)
 	}
 }
 
-// cancelCheck makes the next check due.
-func (r *runner) cancelCheck() {
-	if r.check != nil {
-		r.check.cancel()
-		r.check.wait()
+// cancelSurvey makes the next one due.
+func (r *runner) cancelSurvey() {
+	if r.survey != nil {
+		r.survey.stop()
 	}
-	r.check, r.checked = nil, time.Time{}
+	r.survey, r.surveyed = nil, time.Time{}
+}
+
+func (r *runner) cancelChecks() {
+	r.cancelSurvey()
+	if r.scrub != nil {
+		r.scrub.stop()
+	}
 }

@@ -29,7 +29,7 @@ const (
 	stoppedByTime = "a copy takes longer than delete.retention.ms, so it may miss tombstones; raise that config"
 	// These two are doubts. They need a new copy, but nothing says that records were lost.
 	stoppedByStart = "the source's log starts earlier than before"
-	stoppedByLoss  = "an object of its copy is missing or damaged"
+	stoppedByLoss  = archive.StoppedByLoss
 )
 
 // logCopy is a copy of one partition, which only grows.
@@ -45,9 +45,12 @@ type logCopy struct {
 	// matched is the leader epoch in which the source's log was proved to begin with this one, or
 	// -1. proof.go has the rules.
 	matched kafka.LeaderEpoch
-	atEnd   bool  // the next attempt at a proof only asks whether the source reaches the end
-	whole   bool  // it has reached the source's end in this process
-	pass    *pass // nil once a point has judged it, and after a restart
+	atEnd   bool // the next attempt at a proof only asks whether the source reaches the end
+	// forkedAt is the highest offset at which the source's log may have left this one, or 0.
+	forkedAt kafka.Offset
+	rewound  bool  // a new copy has been tried that shares the part before the fork
+	whole    bool  // it has reached the source's end in this process
+	pass     *pass // nil once a point has judged it, and after a restart
 }
 
 // pass describes the first pass of a copy. Times are in milliseconds.
@@ -68,7 +71,7 @@ func newCopy(topic string, start kafka.Offset) *logCopy {
 
 func resumeCopy(l backup.Log, at archive.Cursor) *logCopy {
 	c := &logCopy{
-		Cursor: at, chain: &archive.Chain{Topic: l.Topic, Last: l.Last}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
+		Cursor: at, chain: &archive.Chain{Last: l.Last, Copy: l.Copy, Earlier: l.Earlier}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
 		open: map[kafka.ProducerID]kafka.ProducerEpoch{}, matched: kafka.NoLeaderEpoch, saved: l.End - at.Unsaved,
 	}
 	for _, o := range l.Open {
@@ -128,9 +131,10 @@ func (c *logCopy) addDecisions(b record.Batch) (highest kafka.ProducerID) {
 
 // describe returns the copy as a state has it. It must follow a Flush.
 func (c *logCopy) describe(p *partition) (backup.Log, archive.Cursor) {
-	l := backup.Log{Topic: p.topic, TopicID: p.id.TopicID, Partition: p.id.Partition, Start: c.start, End: c.end, LastEpoch: c.lastEpoch}
+	l := backup.Log{Topic: p.topic, TopicID: p.id.TopicID, Partition: p.id.Partition, Start: c.start, End: c.end, LastEpoch: c.lastEpoch, Copy: c.chain.Copy}
 	if !c.empty() {
 		l.Last = c.chain.Last
+		l.Earlier = slices.DeleteFunc(slices.Clone(c.chain.Earlier), func(s backup.Stretch) bool { return s.End <= c.start })
 		for _, producer := range slices.Sorted(maps.Keys(c.open)) {
 			l.Open = append(l.Open, backup.Open{Producer: producer, Epoch: c.open[producer]})
 		}

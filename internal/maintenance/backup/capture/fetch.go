@@ -187,7 +187,7 @@ func (d *round) take(f *flight, p *partition, q *kmsg.FetchResponseTopicPartitio
 	case q.ErrorCode != 0:
 		return kerr.ForCode(q.ErrorCode)
 	case q.DivergingEpoch.EndOffset >= 0:
-		c.Stopped = stoppedByFork
+		c.Stopped, c.forkedAt = stoppedByFork, q.DivergingEpoch.EndOffset
 		return nil
 	}
 	d.received += int64(len(batches))
@@ -235,7 +235,7 @@ func (d *round) takeBatches(p *partition, c *logCopy, batches []byte, sent, now 
 		if d.attempt != nil && !d.attempt.admit(p, b, gap) {
 			break
 		}
-		d.writer.Append(c.chain, lane, c.end, b)
+		d.writer.Append(c.chain, p.id, lane, c.end, b)
 		d.highestProducer, d.transactional = max(d.highestProducer, c.add(b)), d.transactional || b.Transactional()
 		d.bytes, p.moved = d.bytes+int64(len(b)), d.rounds
 		if gap && !begins {

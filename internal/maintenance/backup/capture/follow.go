@@ -43,6 +43,9 @@ func (r *runner) tend() error {
 			return err
 		}
 	}
+	if err := r.rewind(); err != nil {
+		return err
+	}
 	now := r.rt.Now()
 	for _, p := range r.partitions {
 		if why := p.renew(now); why != "" {

@@ -119,7 +119,7 @@ func (p *partition) dropNext(now time.Time) {
 	if p.failedCopies >= quickCopies {
 		p.renewAt = now.Add(time.Minute << min(p.failedCopies-quickCopies, 6))
 	}
-	if p.current.Stopped != "" && p.current.Stopped != stoppedByFork { // the next point must name a fork
+	if p.current.Stopped != "" && p.current.Stopped != stoppedByFork && p.current.Stopped != stoppedByLoss { // the points must name those
 		p.current.Stopped = p.next.Stopped
 	}
 	p.next = nil

@@ -320,7 +320,7 @@ func (r *runner) commit(state *archive.State) error {
 	}
 	r.o.Full, r.hasPoint = false, true
 	r.skipped, r.dropped, r.notices, r.departed = nil, nil, nil, nil
-	r.beginCheck(state.ID)
+	r.stored = state
 	for _, p := range r.partitions {
 		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}
 		p.current.saved, p.dropped = p.current.end, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -39,14 +40,20 @@ type Options struct {
 	Full bool
 	// Patience is how long a point waits for a partition that fails. 0 means 15 s.
 	Patience time.Duration
-	// PackBytes and IndexSlices replace those of archive.Writer, unless they are 0.
-	PackBytes, IndexSlices int
+	// CheckEvery is the time between two reads of all objects. 0 means never.
+	CheckEvery time.Duration
+	// These replace those of archive.Writer, unless they are 0.
+	PackBytes, IndexSlices, NewFormat int
 
 	// These may be nil. Resumed gets the store's newest point at the start, and Completed each new
 	// one. Copied gets the bytes of each round of fetches. Failed gets the errors that are retried.
 	Resumed, Completed func(*backup.Summary)
 	Copied             func(bytes, offsetsBehind int64)
 	Failed             func(error)
+	// These may be nil too. Lost gets the number of bad objects that a check has newly found.
+	// Checked gets the time at which all objects were last read.
+	Lost    func(objects int)
+	Checked func(time.Time)
 }
 
 // runner has the state of a run.
@@ -64,10 +71,11 @@ type runner struct {
 
 	store    *archive.Store
 	writer   *archive.Writer
-	resumed  bool // the copies are those of the writer
-	hasPoint bool // and have been in a point
-	checked  time.Time
-	check    *objectCheck // nil unless one has begun
+	resumed  bool           // the copies are those of the writer
+	stored   *archive.State // the last point or the resumed state, until maintain has used it
+	hasPoint bool           // and have been in a point
+	mergeAt  time.Time      // after a failure
+	checks
 
 	chosen     []describe.Topic // sorted by name
 	partitions []*partition     // in their order
@@ -89,6 +97,9 @@ type runner struct {
 // failuresOfOnce is how many errors end a run with Once. It is a guess.
 const failuresOfOnce = 5
 
+// mergePause is how many intervals pass after a merge has failed. It is a guess.
+const mergePause = 3
+
 // Run copies until the context ends, or with Once until it has completed a point. It fails if the
 // source or the store can't be used at its start. Later errors are logged and retried.
 func Run(ctx context.Context, o Options) error {
@@ -97,8 +108,9 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
+	r.writer.NewFormat = cmp.Or(o.NewFormat, r.writer.NewFormat)
 	defer r.writer.Close()
-	defer r.cancelCheck()
+	defer r.cancelChecks()
 	defer r.awaitFlights()
 
 	var due time.Time
@@ -127,18 +139,42 @@ func Run(ctx context.Context, o Options) error {
 // cycle copies until a point is due, and completes it. It returns when it has begun that.
 func (r *runner) cycle(due time.Time) (began time.Time, err error) {
 	if !r.resumed {
-		err = r.resume()
+		r.stored, err = r.resume()
 		r.resumed = err == nil
+	}
+	if err == nil && r.stored != nil {
+		err = r.maintain()
 	}
 	if err == nil {
 		err = r.follow(due)
 	}
 	began = r.rt.Now()
 	if err == nil {
-		r.finishCheck()
+		err = r.check()
+	}
+	if err == nil {
 		err = r.completePoint()
 	}
 	return began, err
+}
+
+// maintain follows a point or a resumption. The copy pauses for the merges, because they need to
+// know all copies. After the first, they take half an interval at most.
+func (r *runner) maintain() error {
+	state, began := r.stored, r.rt.Now()
+	r.stored = nil
+	r.beginScrub(state)
+	for merged := !began.Before(r.mergeAt); merged; {
+		var err error
+		merged, err = r.writer.Merge(state, r.checker)
+		if err != nil && r.ctx.Err() == nil {
+			r.o.Log.Warn("could not merge older objects; the points go on", "error", err)
+			r.mergeAt = r.rt.Now().Add(duration.Of(mergePause, r.o.Interval))
+			break
+		}
+		merged = merged && r.rt.Now().Sub(began) < max(r.o.Interval/2, time.Second)
+	}
+	return r.beginSurvey()
 }
 
 func (r *runner) pauseAfter(err error, failures int) {
@@ -166,7 +202,7 @@ func open(ctx context.Context, o Options) (*runner, error) {
 		return nil, err
 	}
 	r.store = archive.Open(o.Store, name)
-	r.writer = r.store.NewWriter(ctx, o.Run)
+	r.writer, r.checker = r.store.NewWriter(ctx, o.Run), r.store.NewChecker()
 	points, err := r.store.Points(ctx)
 	if err != nil || len(points) == 0 {
 		return r, err
@@ -187,8 +223,7 @@ func Preview(ctx context.Context, o Options) (*backup.Summary, []string, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	defer r.cancelCheck()
-	if err := r.resume(); err != nil { // it may refuse the source
+	if _, err := r.resume(); err != nil { // it may refuse the source
 		return nil, nil, err
 	}
 	_, ofSettings, err := r.readSettings()

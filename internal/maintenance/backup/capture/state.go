@@ -14,10 +14,10 @@ import (
 )
 
 // resume goes on from the newest state in the store.
-func (r *runner) resume() error {
+func (r *runner) resume() (*archive.State, error) {
 	state, err := r.writer.Resume(r.o.Log)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	r.lastCluster, r.term = cmp.Or(state.Cluster, r.store.Cluster()), state.Term
 	if r.o.Full {
@@ -25,7 +25,7 @@ func (r *runner) resume() error {
 		r.writer.BeginFull()
 	}
 	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
-		return err
+		return nil, err
 	}
 	r.dropped, r.notices, r.departed = nil, state.Notices, nil
 	if state.Notices != nil { // otherwise a point has named them
@@ -44,11 +44,11 @@ func (r *runner) resume() error {
 		}
 	}
 	if err := r.refresh(); err != nil {
-		return err
+		return nil, err
 	}
-	r.cancelCheck()
-	r.beginCheck(state.ID)
-	return r.checkChoice()
+	r.cancelSurvey()
+	r.noteScrubbed(state.Checked)
+	return state, r.checkChoice()
 }
 
 func idOf(l *backup.Log) kafka.TopicIDPartition {
@@ -58,7 +58,7 @@ func idOf(l *backup.Log) kafka.TopicIDPartition {
 // state describes the copies as they are now.
 func (r *runner) state() *archive.State {
 	r.writer.Flush()
-	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Term: r.term}
+	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Term: r.term, Checked: r.scrubbed}
 	s.Summary, s.HighestProducer, s.Catalog.Topics = r.summary(), r.highestProducer, r.chosen
 	for _, p := range r.partitions {
 		log, cursor := p.current.describe(p)

@@ -1,0 +1,174 @@
+package archive
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Hole has the offsets of a log whose batches are in a bad object.
+type Hole struct {
+	Log       *backup.Log
+	From, End kafka.Offset
+	Cause     error
+}
+
+// Holes returns the holes that are known, by log and offset, with neighbours joined. Only a Read
+// finds those in a pack that has the right size.
+func (c *Contents) Holes() (joined []Hole) {
+	order := make(map[*backup.Log]int, len(c.logs))
+	for i, log := range c.logs {
+		order[log] = i
+	}
+	byPlace := func(a, b Hole) int { return cmp.Or(order[a.Log]-order[b.Log], cmp.Compare(a.From, b.From)) }
+	for _, h := range slices.SortedFunc(slices.Values(c.holes), byPlace) {
+		if n := len(joined) - 1; n >= 0 && joined[n].Log == h.Log && joined[n].End >= h.From {
+			joined[n].End = max(joined[n].End, h.End)
+		} else {
+			joined = append(joined, h)
+		}
+	}
+	return joined
+}
+
+// positions follows the portions of some logs, and notes what they leave out.
+type positions struct {
+	next  map[*backup.Log]kafka.Offset
+	holes []Hole
+	cause error // the likeliest reason for offsets that no index has
+}
+
+var errUnlisted = fmt.Errorf("%w: no index has some offsets", ErrDamaged)
+
+// newPositions begins at the logs' starts, or later if from isn't nil.
+func newPositions(logs []*backup.Log, from func(*backup.Log) kafka.Offset) *positions {
+	at := &positions{next: make(map[*backup.Log]kafka.Offset, len(logs)), cause: errUnlisted}
+	for _, log := range logs {
+		at.next[log] = log.Start
+		if from != nil {
+			at.next[log] = max(log.Start, from(log))
+		}
+	}
+	return at
+}
+
+// pass goes beyond a portion. fault is nil if it can be read.
+func (at *positions) pass(p portion, fault error) {
+	at.skip(p.log, p.From, at.cause)
+	if fault != nil {
+		at.skip(p.log, p.end(), fault)
+	}
+	at.next[p.log] = max(at.next[p.log], p.end())
+}
+
+func (at *positions) skip(log *backup.Log, to kafka.Offset, cause error) {
+	if from := at.next[log]; from < to {
+		at.holes, at.next[log] = append(at.holes, Hole{log, from, to, cause}), to
+	}
+}
+
+func (at *positions) finish(logs []*backup.Log) []Hole {
+	for _, log := range logs {
+		at.skip(log, log.End, at.cause)
+	}
+	return at.holes
+}
+
+// filler makes a log with holes valid. A hole may have had the marker of any transaction that is
+// open before it. Without one, that transaction would stop consumers for ever, or be committed with
+// its producer's next. So each gets an abort marker in the hole, as far as that has offsets.
+type filler struct {
+	end   kafka.Offset // of the batches so far
+	epoch kafka.LeaderEpoch
+	open  map[kafka.ProducerID]kafka.ProducerEpoch
+}
+
+func (f *filler) note(batches []byte) {
+	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) {
+		f.end, f.epoch = b.NextOffset(), b.PartitionLeaderEpoch()
+		if b.Control() {
+			delete(f.open, b.ProducerID())
+		} else if b.Transactional() {
+			f.open[b.ProducerID()] = b.ProducerEpoch()
+		}
+	}
+}
+
+// abortBefore returns the markers for the hole before an offset.
+func (f *filler) abortBefore(offset kafka.Offset, at time.Time) (markers []byte) {
+	if f.end >= offset {
+		return nil
+	}
+	for _, producer := range slices.Sorted(maps.Keys(f.open)) {
+		if f.end < offset {
+			marker := record.MarkerBatch(f.end, f.epoch, at.UnixMilli(), producer, f.open[producer], record.Marker{Type: record.Abort})
+			markers = append(markers, marker...)
+			f.note(marker)
+		}
+	}
+	return markers
+}
+
+// finish fills a hole at the end. An empty batch, as compaction leaves it, keeps the log's end.
+func (f *filler) finish(log *backup.Log, at time.Time) []byte {
+	batches := f.abortBefore(log.End, at)
+	if f.end >= log.End {
+		return batches
+	}
+	o := record.DefaultBatchOptions(log.End - 1)
+	o.LeaderEpoch = log.LastEpoch
+	b := record.NewBuilder(o)
+	b.SetLastOffset(log.End - 1)
+	b.SetMaxTimestamp(at.UnixMilli())
+	empty, _ := b.Build() // there is nothing to compress
+	return append(batches, empty...)
+}
+
+// loss is the error for some holes. It has a line for each bad object.
+type loss struct {
+	error
+	topics []string
+}
+
+func (l *loss) Unwrap() error { return l.error }
+
+// lossOf returns nil without holes.
+func lossOf(holes []Hole) error {
+	if len(holes) == 0 {
+		return nil
+	}
+	const named = 5
+	causes, needing, affected := map[string]error{}, map[string]map[string]bool{}, map[string]bool{}
+	for _, h := range holes {
+		text := h.Cause.Error()
+		if causes[text] == nil {
+			causes[text], needing[text] = h.Cause, map[string]bool{}
+		}
+		needing[text][h.Log.Topic], affected[h.Log.Topic] = true, true
+	}
+	var all []error
+	for _, text := range slices.Sorted(maps.Keys(causes)) {
+		topics := slices.Sorted(maps.Keys(needing[text]))
+		if len(topics) > named {
+			topics = append(topics[:named], fmt.Sprintf("and %d more", len(topics)-named))
+		}
+		all = append(all, fmt.Errorf("%w (needed for %s)", causes[text], strings.Join(topics, ", ")))
+	}
+	return &loss{errors.Join(all...), slices.Sorted(maps.Keys(affected))}
+}
+
+// LostTopics returns all topics that need the bad objects in an error of Contents, Read or Verify.
+func LostTopics(err error) []string {
+	if l, ok := errors.AsType[*loss](err); ok {
+		return l.topics
+	}
+	return nil
+}

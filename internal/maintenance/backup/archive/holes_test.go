@@ -1,0 +1,135 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs/objstore"
+)
+
+// Each object of a store is removed, damaged or shortened in turn. A point that uses it reports
+// that, and gives all batches but those in that object.
+func TestEachObjectIsLost(t *testing.T) {
+	for _, key := range [][]byte{nil, testKey} {
+		s, ctx := newTestStore(t, NewestFormat, key), t.Context()
+		s.w.PackBytes = 16 << 10
+		s.setLogs("a", "b", "c")
+		var ids []string
+		for n := range fanOut + 2 {
+			s.write(0, 10)
+			s.write(1, 10+n%3/2*3000) // so that a merge leaves some of its extents in their packs
+			s.write(2, 1500*(n%2))
+			ids = append(ids, s.commit())
+		}
+		for _, k := range []kind{points, states, indexes, lists, packs} {
+			for _, object := range s.keys(k) {
+				good, _ := s.o.Bucket.ReadAll(ctx, object, maxJSON)
+				for _, spoil := range []func(){
+					func() { s.must(s.o.Bucket.Delete(ctx, object)) },
+					func() { s.flip(object) },
+					func() { s.must(s.o.Bucket.Put(ctx, object, objstore.Bytes(good[:len(good)-1]))) },
+				} {
+					spoil()
+					reported := false
+					for _, id := range ids {
+						reported = s.expectAllBut(id, object, good) || reported
+					}
+					if !reported {
+						t.Errorf("no point reports %s", object)
+					}
+					s.must(s.o.Bucket.Put(ctx, object, objstore.Bytes(good)))
+				}
+			}
+		}
+	}
+}
+
+// expectAllBut reports whether the verification of a point names a bad object.
+func (s *testStore) expectAllBut(id, object string, good []byte) (reported bool) {
+	ctx := s.t.Context()
+	p, err := s.Point(ctx, id)
+	if strings.HasSuffix(object, id) {
+		return IsLoss(err) && strings.Contains(err.Error(), object)
+	}
+	s.must(err)
+	c, lost := s.Contents(ctx, p, nil)
+	err = lost
+	if lost == nil {
+		_, lost = c.Verify(ctx, nil)
+		err = errors.Join(lost, errors.Join(c.Flaws...))
+	}
+	if lost == nil {
+		s.expectWhole(id)
+		return err != nil && strings.Contains(err.Error(), object)
+	}
+	if c != nil && !IsLoss(c.Read(ctx, nil, func([]Chunk) error { return nil })) {
+		s.t.Errorf("%s was skipped unasked", object)
+	}
+	content, err := newEnvelope(strings.TrimPrefix(object, s.o.Prefix), s.o.Key, NewestFormat).open(slices.Clone(good))
+	s.must(err)
+	c, err = s.Salvage(ctx, p, nil)
+	s.must(err)
+	got := s.read(c)
+	for _, log := range c.logs {
+		for offset, want := range s.batches[log.Topic][:log.End] {
+			has := slices.ContainsFunc(got[log.Topic], func(b []byte) bool { return bytes.Equal(b, want) })
+			named := slices.ContainsFunc(c.Holes(), func(h Hole) bool { return h.Log == log && h.From <= int64(offset) && int64(offset) < h.End })
+			if has == named || named && !bytes.Contains(content, want) {
+				s.t.Fatalf("without %s, offset %d of %s: restored %v, named %v", object, offset, log.Topic, has, named)
+			}
+		}
+	}
+	return strings.Contains(lost.Error(), object)
+}
+
+// The second pack has the marker of an aborted transaction, and the last has the log's end.
+func TestHoleAbortsOpenTransaction(t *testing.T) {
+	eachFormat(t, func(t *testing.T, s *testStore) {
+		transact := func() {
+			o := record.DefaultBatchOptions(s.logs[0].End)
+			o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 7, 0, 0, true
+			builder := record.NewBuilder(o)
+			builder.Append(0, nil, nil)
+			b, err := builder.Build()
+			s.must(err)
+			s.append(0, b)
+		}
+		end := func(as record.ControlType) {
+			s.append(0, record.MarkerBatch(s.logs[0].End, 0, 0, 7, 0, record.Marker{Type: as}))
+		}
+		transact()
+		s.commit()
+		end(record.Abort)
+		s.write(0, 1)
+		s.commit()
+		transact()
+		end(record.Commit)
+		s.commit()
+		p, err := s.Point(t.Context(), s.addPoint(2, 1))
+		s.must(err)
+		all := s.keys(packs)
+		s.flip(all[1])
+		s.must(s.o.Bucket.Delete(t.Context(), all[3]))
+		c, err := s.Salvage(t.Context(), p, nil)
+		s.must(err)
+		var got []string
+		for _, b := range s.read(c)["a"] {
+			b := record.Batch(b)
+			s.must(b.Check())
+			got = append(got, fmt.Sprint(b.BaseOffset(), b.Count(), b.Control()))
+		}
+		var holes [][2]kafka.Offset
+		for _, h := range c.Holes() {
+			holes = append(holes, [2]kafka.Offset{h.From, h.End})
+		}
+		if text := fmt.Sprint(strings.Join(got, ", "), holes); text != "0 1 false, 1 1 true, 3 1 false, 4 1 true, 6 0 false[[1 3] [5 7] [0 2]]" {
+			t.Error(text)
+		}
+	})
+}
