@@ -28,8 +28,9 @@ import (
 )
 
 var (
-	backupMB    = flag.Int("backup-mb", 1000, "the megabytes to back up; the store keeps them in memory")
-	backupRound = flag.Duration("backup-round", 10*time.Second, "how long each round of latencies takes")
+	backupMB     = flag.Int("backup-mb", 1000, "the megabytes to back up; the store keeps them in memory")
+	backupBinary = flag.String("backup-binary", "", "another release whose highwater backup is measured")
+	backupRound  = flag.Duration("backup-round", 10*time.Second, "how long each round of latencies takes")
 )
 
 const backupRecord = 1000 // bytes
@@ -62,6 +63,9 @@ func (b *backupBed) check(err error) {
 func (b *backupBed) backup(n peer.Node, args ...string) *exec.Cmd {
 	args = append(args, "--bootstrap-server", n.Addr(), "--store", "s3://bucket", "--s3-endpoint", b.s3.URL())
 	c := peer.Tool(peer.Highwater, "backup", args...)
+	if *backupBinary != "" {
+		c.Path = *backupBinary
+	}
 	c.Env = []string{"AWS_ACCESS_KEY_ID=" + objstoretest.AccessKeyID, "AWS_SECRET_ACCESS_KEY=" + objstoretest.SecretKey}
 	return c
 }
@@ -128,15 +132,15 @@ func BenchmarkBackupRates(tb *testing.B) {
 	b, records := newBackupBed(tb), *backupMB*1e6/backupRecord
 	b.fill("orders", mirrorPartitions, records, backupRecord)
 	plain := b.measure("consumer", b.consumer(records))
-	compare := func(name string, c *exec.Cmd) {
-		if share := plain.seconds / b.measure(name, c).seconds; share < 0.5 {
-			b.Errorf("%s reaches %.2f of the consumer's rate; the goal is 0.5", name, share)
+	compare := func(name string, goal float64, c *exec.Cmd) {
+		if share := plain.seconds / b.measure(name, c).seconds; share < goal {
+			b.Errorf("%s reaches %.2f of the consumer's rate; the goal is %.1f", name, share, goal)
 		}
 	}
-	compare("backup", b.backup(b.source, "run", "--once"))
+	compare("backup", 0.7, b.backup(b.source, "run", "--once"))
 	target := peer.Started(b, peer.Options{Software: peer.Highwater, ID: 11, ClusterID: "Zp4hN7sLQe2uWb9xKd6TgA"})
-	compare("restore of the cluster", b.backup(target, "restore", "--yes"))
-	compare("restore of the topic", b.backup(b.source, "restore", "--yes", "--topic", "orders", "--as", "again"))
+	compare("restore of the cluster", 0.6, b.backup(target, "restore", "--yes"))
+	compare("restore of the topic", 0.5, b.backup(b.source, "restore", "--yes", "--topic", "orders", "--as", "again"))
 }
 
 func BenchmarkBackupPartitions(tb *testing.B) {

@@ -20,7 +20,7 @@ With --topic it produces one topic's committed records to a new topic of a runni
   highwater backup restore --store s3://backups/east --bootstrap-server new:9092 --at 2027-01-05T14:30Z
   highwater backup restore --store s3://backups/east --bootstrap-server east:9092 --topic orders --as orders-restored
 
-It shows its plan, and asks. It can be repeated after an interruption; with --topic, delete the incomplete topic first.
+It shows its plan, and asks. It can be repeated after an interruption; with --topic, add --resume.
 The exit status is 1 for a refusal, and 2 for an error.
 `
 
@@ -39,6 +39,7 @@ type restoring struct {
 
 	topic, as         string   // both are empty for a cluster; as is topic by default
 	exclude           patterns // only for a cluster
+	resumes           bool     // only for a topic
 	skipLost          bool
 	dropped           bool // only for a topic
 	dryRun, yes       bool
@@ -82,6 +83,7 @@ func (r *restoring) readOptions() error {
 	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost.")
 	dropped := r.Flag("dropped", "With --topic: restore the records that the point names in its lacks forked and deleted.")
 	skipLost := r.Flag("skip-lost", "Leave out the records whose objects are missing or damaged, and name their offsets.")
+	resume := r.Flag("resume", "With --topic: go on in the topic that an interrupted restore of the same point has left.")
 	r.repeatable = append(r.repeatable, exclude)
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")
@@ -93,10 +95,12 @@ func (r *restoring) readOptions() error {
 	}
 	r.topic, r.as = r.text(topic), cmp.Or(r.text(as), r.text(topic))
 	r.dryRun, r.yes, r.allowWiderAccess = r.Has(dryRun), r.Has(yes), r.Has(wider)
-	r.dropped, r.skipLost = r.Has(dropped), r.Has(skipLost)
+	r.dropped, r.skipLost, r.resumes = r.Has(dropped), r.Has(skipLost), r.Has(resume)
 	switch {
 	case r.dropped && !r.Has(topic):
 		return errors.New("--dropped needs --topic")
+	case r.resumes && !r.Has(topic):
+		return errors.New("--resume needs --topic; the restore of a cluster goes on without it")
 	case r.Has(exclude) && r.Has(topic):
 		return errors.New("use only one of --topic and --exclude-topics")
 	case r.Has(as) && !r.Has(topic):

@@ -122,6 +122,7 @@ func (c *clusterRestore) run() (err error) {
 	}
 	job, err := restore.New(c.target, c.point, restore.Choices{
 		AllowWiderAccess: c.allowWiderAccess, ReplicationFactor: int(c.replicationFactor), BytesPerSecond: c.bytesPerSecond, Excluded: c.excluded,
+		Parallelism: c.parallelism,
 	})
 	if err != nil {
 		return err

@@ -32,13 +32,14 @@ func restoreTopic(r *restoring) error {
 	case errors.Is(err, replay.ErrAbsent):
 		r.Env.Errorf("This point has no %s %s.", map[bool]string{false: "topic", true: "dropped copy of"}[r.dropped], r.topic)
 		return t.nameLastPoint()
-	case errors.Is(err, replay.ErrInternal):
+	case errors.Is(err, replay.ErrInternal), errors.Is(err, replay.ErrNotResumable):
 		r.Env.Errorf("Refused: %v.", err)
 	case errors.Is(err, replay.ErrOriginal):
 		r.Env.Errorf("Refused: the cluster has a topic %s. It is the one that was backed up, and may have newer records, so keep it. Choose a free name with --as.", r.as)
 	case errors.Is(err, replay.ErrExists):
 		r.Env.Errorf("Refused: the cluster has a topic %s, and a restore changes nothing that exists. Choose a free name with --as.", r.as)
 		r.Env.Errorf("Applications may have written to that topic, and it may have the only copy of their records. Delete it only if an interrupted restore has left it, and nothing else has written to it.")
+		r.Env.Errorf("To go on with such a restore, add --resume.")
 	case archive.LostTopics(err) != nil && t.resume == "":
 		t.resume = "Nothing was changed. " + skipLostAdvice
 		return err
@@ -61,6 +62,7 @@ func (t *topicRestore) run() (err error) {
 		// With another id, a standby would send the restore on to its primary.
 		Network: t.newNetwork(extension.LocalClient + "-restore"), Runtime: t.runtime, Bootstrap: t.bootstrap,
 		Point: t.point, Topic: t.topic, As: t.as, Factor: t.replicationFactor, BytesPerSecond: t.bytesPerSecond,
+		Resume: t.resumes, Parallelism: t.parallelism,
 		Retrying: func(err error) { t.progress("retrying: %v", err) },
 	})
 	if err != nil {
@@ -104,6 +106,9 @@ func (t *topicRestore) scan() error {
 func (t *topicRestore) printPlan() {
 	p := t.plan
 	steps := []string{fmt.Sprintf("Create the topic %s with %s and replication factor %d.", t.as, tool.Many(int(p.Partitions), "partition"), p.Factor)}
+	if p.Resumes {
+		steps[0] = fmt.Sprintf("Go on in the topic %s, which has the first %s.", t.as, tool.Many(int(p.Present), "record"))
+	}
 	if len(p.Configs.Final) > 0 {
 		steps = append(steps, "Give it the original's configs: "+configList(p.Configs.Final)+".")
 	}
@@ -116,14 +121,14 @@ func (t *topicRestore) printPlan() {
 	}
 	t.section("The plan for cluster "+p.Cluster+":", steps)
 	t.section("Notes:", p.Notes)
-	t.Env.Printf("Let no application use %s until the restore has ended. After an interruption, delete that topic and begin again.\n", t.as)
+	t.Env.Printf("Let no application use %s until the restore has ended. After an interruption, repeat the command with --resume.\n", t.as)
 }
 
 func (t *topicRestore) produce() error {
 	began, created := time.Now(), false
 	err := t.plan.Run(t.ctx, func(done int64) {
 		created = true
-		t.progress("%d of %d records produced%s", done, t.plan.Records, clusterview.TimeLeft(time.Since(began), done, t.plan.Records-done))
+		t.progress("%d of %d records produced%s", done, t.plan.Records, clusterview.TimeLeft(time.Since(began), done-t.plan.Present, t.plan.Records-done))
 	})
 	again := "and run the restore again " + t.samePoint()
 	remove := again + ". This command deletes it:\n  " + t.commandFor("topics", "--delete")
@@ -134,7 +139,7 @@ func (t *topicRestore) produce() error {
 	case errors.Is(err, replay.ErrMayExist):
 		t.resume = fmt.Sprintf("No record was produced. If %s now exists and is empty, delete it, %s", t.as, remove)
 	case created:
-		t.resume = fmt.Sprintf("%s is incomplete. Delete it, %s", t.as, remove)
+		t.resume = fmt.Sprintf("%s is incomplete. To go on, repeat the command %s, and add --resume. Or delete it, %s", t.as, t.samePoint(), remove)
 	default:
 		t.resume = "Nothing was changed."
 	}

@@ -29,6 +29,10 @@ type Options struct {
 	// Factor is the replication factor. 0 means the original's, as far as there are brokers.
 	Factor         int16
 	BytesPerSecond int64 // 0 means no limit
+	// Resume goes on in a topic that an interrupted restore has left, if there is one.
+	Resume bool
+	// Parallelism is how many requests are sent at a time. Each leader can have one in any case.
+	Parallelism int
 	// Retrying may be nil. It gets the errors of a step that keeps failing, and is repeated.
 	Retrying func(error)
 }
@@ -48,9 +52,12 @@ type Plan struct {
 	// original. The caller decides whether to go on.
 	Wider []string
 	Notes []string
+	// Resumes means that the topic exists.
+	Resumes bool
 
 	// Scan sets these.
 	Records, Aborted int64
+	Present          int64 // the records that an interrupted restore has produced
 	Configs          Configs
 
 	o        Options
@@ -58,7 +65,8 @@ type Plan struct {
 	defaults map[string]string // the target's configs for a new topic, if the login may see them
 	contents Contents
 	found    *findings
-	topicID  kafka.TopicID // of the new topic
+	topicID  kafka.TopicID  // of the new topic
+	ends     []kafka.Offset // of its partitions, if it Resumes
 }
 
 // The refusals of a restore.
@@ -88,6 +96,9 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, ErrOriginal
 	}
 	p := &Plan{o: o, target: t, Cluster: t.cluster, Partitions: int32(len(original.Leaders))}
+	if o.Resume && existing.ErrorCode == 0 {
+		p.Resumes, p.topicID = true, existing.TopicID
+	}
 	p.Factor = cmp.Or(o.Factor, int16(min(original.Factor, len(t.brokers))))
 	if int(p.Factor) < original.Factor {
 		p.Notes = append(p.Notes, fmt.Sprintf("The original had %d replicas.", original.Factor))
@@ -142,7 +153,10 @@ func (p *Plan) Scan(ctx context.Context, c Contents, progress func(bytes int64))
 		return err
 	}
 	p.contents, p.Records, p.Aborted = c, p.found.records, p.found.abortedRecords
-	return p.chooseConfigs()
+	if err := p.chooseConfigs(); err != nil || !p.Resumes {
+		return err
+	}
+	return p.findEnds(ctx)
 }
 
 // Run creates the topic, and produces its records. progress gets the number of records so far. It
@@ -152,12 +166,10 @@ func (p *Plan) Run(ctx context.Context, progress func(records int64)) error {
 	if err != nil {
 		return err
 	}
-	created, err := p.create(p.Configs.atCreation(), false)
-	if err != nil {
+	if err := p.prepareTopic(ctx); err != nil {
 		return err
 	}
-	p.topicID = created.TopicID
-	progress(0)
+	progress(p.Present)
 	err = p.contents.Read(ctx, nil, func(chunks []archive.Chunk) error {
 		for _, c := range chunks {
 			if err := w.add(c); err != nil {
@@ -168,6 +180,17 @@ func (p *Plan) Run(ctx context.Context, progress func(records int64)) error {
 	})
 	if records, _ := w.acknowledged(); err == nil && records != p.Records {
 		return fmt.Errorf("the store gave %d records at first, and now %d", p.Records, records)
+	}
+	return err
+}
+
+func (p *Plan) prepareTopic(ctx context.Context) error {
+	if p.Resumes { // the operator may have ended the held configs
+		return p.target.retry(ctx, func() error { return p.alter(Change{Set: p.Configs.atCreation()}) })
+	}
+	created, err := p.create(p.Configs.atCreation(), false)
+	if err == nil {
+		p.topicID = created.TopicID
 	}
 	return err
 }

@@ -33,6 +33,7 @@ type fixture struct {
 	network backup.Network
 	point   backup.Point
 	log     backup.Log
+	resume  bool
 	batches []record.Batch
 	// after is called when a request has succeeded. Its error replaces the response.
 	after func(kmsg.Key) error
@@ -95,11 +96,16 @@ func (f *fixture) end(producer kafka.ProducerID, marker record.ControlType) {
 
 func (f *fixture) plan() *Plan {
 	f.t.Helper()
-	ctx := f.t.Context()
-	p, err := NewPlan(ctx, Options{Network: f, Runtime: backuploop.NewRuntime(ctx), Bootstrap: f.cluster.Brokers(), Point: &f.point, Topic: "old", As: "new"})
+	p, err := f.tryPlan()
 	must.Succeed(f.t, err)
-	must.Succeed(f.t, p.Scan(ctx, f, func(int64) {}))
 	return p
+}
+
+func (f *fixture) tryPlan() (*Plan, error) {
+	ctx := f.t.Context()
+	p, err := NewPlan(ctx, Options{Network: f, Runtime: backuploop.NewRuntime(ctx), Bootstrap: f.cluster.Brokers(), Point: &f.point, Topic: "old", As: "new", Resume: f.resume})
+	must.Succeed(f.t, err)
+	return p, p.Scan(ctx, f, func(int64) {})
 }
 
 func (f *fixture) run(p *Plan) error { return p.Run(f.t.Context(), func(int64) {}) }
@@ -164,6 +170,36 @@ func TestLostResponses(t *testing.T) {
 	}
 	must.Succeed(t, f.run(f.plan()))
 	f.expect(values...)
+}
+
+func TestResume(t *testing.T) {
+	f := newFixture(t)
+	f.resume = true
+	f.write(1, "aborted")
+	f.write(0, "a", "b")
+	f.end(1, record.Abort)
+	f.write(0, "c")
+	f.write(0, "d", "e")
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	err := f.plan().Run(ctx, func(records int64) {
+		if records == 2 {
+			interrupt()
+		}
+	})
+	p := f.plan()
+	if err == nil || p.Present != 2 {
+		t.Fatalf("%d records are present after: %v", p.Present, err)
+	}
+	must.Succeed(t, f.run(p))
+	f.expect("a", "b", "c", "d", "e")
+
+	for _, why := range []string{"it has more records", "ends with another record"} { // expect has written one
+		if _, err := f.tryPlan(); !errors.Is(err, ErrNotResumable) || !strings.Contains(err.Error(), why) {
+			t.Error(err)
+		}
+		f.write(0, "f")
+	}
 }
 
 func TestOtherWriter(t *testing.T) {

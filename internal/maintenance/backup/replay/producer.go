@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -47,15 +46,21 @@ type partition struct {
 	next   kafka.Offset   // the offset of queue[0]
 	sent   bool           // queue[0] may have arrived
 	bytes  int64          // acknowledged
+
+	first   kafka.Offset // the end that an interrupted restore has left
+	present int64        // how many of its records are still to be passed over
 }
 
-// maxRequestBytes is well below the default of socket.request.max.bytes.
-const maxRequestBytes = 4 << 20
+// requestBytes fills a request. A broker works on each with one thread, so several are faster.
+const requestBytes = 1 << 20
 
 func newProducer(ctx context.Context, p *Plan) (*producer, error) {
 	w := &producer{plan: p, partitions: make([]partition, p.Partitions), batchBytes: p.Configs.batchBytes}
 	for n := range p.Partitions {
 		w.partitions[n].index = n
+	}
+	for n, end := range p.ends {
+		w.partitions[n] = partition{index: int32(n), queued: end, next: end, first: end, present: end}
 	}
 	err := p.target.retry(ctx, func() error {
 		if _, err := p.target.describe(p.o.As); err != nil {
@@ -85,27 +90,20 @@ func (w *producer) add(c archive.Chunk) error {
 		return nil
 	})
 	w.begin(p, compression)
-	err := eachBatch(c, func(b record.Batch) error {
-		if b.Control() || w.plan.found.isAborted(c.Log, b) {
+	err := w.plan.found.eachCommitted(c, func(r *record.Record) error {
+		if p.present > 0 {
+			p.present--
 			return nil
 		}
-		for r, err := range b.All() {
-			if err != nil {
+		if w.builder.Size()+r.Size > w.batchBytes {
+			if err := w.enqueue(p); err != nil {
 				return err
 			}
-			if r.Offset < c.Log.Start {
-				continue
-			}
-			if w.builder.Size()+r.Size > w.batchBytes {
-				if err := w.enqueue(p); err != nil {
-					return err
-				}
-				w.begin(p, compression)
-			}
-			renumbered := *r
-			renumbered.Offset = kafka.Offset(w.builder.Len())
-			w.builder.AppendRecord(&renumbered)
+			w.begin(p, compression)
 		}
+		renumbered := *r
+		renumbered.Offset = kafka.Offset(w.builder.Len())
+		w.builder.AppendRecord(&renumbered)
 		return nil
 	})
 	return cmp.Or(err, w.enqueue(p))
@@ -114,7 +112,7 @@ func (w *producer) add(c archive.Chunk) error {
 func (w *producer) begin(p *partition, compression codec.Type) {
 	o := record.DefaultBatchOptions(0)
 	o.Codec, o.ProducerID, o.ProducerEpoch = compression, w.id, w.epoch
-	o.BaseSequence = int32(p.queued & math.MaxInt32) // sequence numbers wrap around
+	o.BaseSequence = int32((p.queued - p.first) & math.MaxInt32) // sequence numbers wrap around
 	w.builder.Reset(o)
 }
 
@@ -156,23 +154,28 @@ func (w *producer) acknowledged() (records, bytes int64) {
 	return records, bytes
 }
 
-// round sends one request to each leader that has batches waiting.
+// round sends the first batch of each queue, in several requests at a time.
 func (w *producer) round() error {
 	if !w.knowsLeaders {
 		if err := w.findLeaders(); err != nil {
 			return err
 		}
 	}
-	led, sizes := map[string][]*partition{}, map[string]int{}
+	var requests [][]*partition
+	open, sizes := map[string]int{}, map[string]int{}
 	for i := range w.partitions {
-		if p := &w.partitions[i]; len(p.queue) > 0 && sizes[p.leader] < maxRequestBytes {
-			led[p.leader] = append(led[p.leader], p)
-			sizes[p.leader] += len(p.queue[0])
+		p := &w.partitions[i]
+		if len(p.queue) == 0 {
+			continue
 		}
+		if size := sizes[p.leader]; size == 0 || size >= requestBytes {
+			open[p.leader], sizes[p.leader], requests = len(requests), 0, append(requests, nil)
+		}
+		requests[open[p.leader]] = append(requests[open[p.leader]], p)
+		sizes[p.leader] += len(p.queue[0])
 	}
-	rt, leaders := w.plan.o.Runtime, slices.Sorted(maps.Keys(led))
-	errs := make([]error, len(leaders))
-	backup.Each(rt, len(leaders), len(leaders), func(i int) { errs[i] = w.send(leaders[i], led[leaders[i]]) })
+	o, errs := &w.plan.o, make([]error, len(requests))
+	backup.Each(o.Runtime, len(requests), max(o.Parallelism, len(open)), func(i int) { errs[i] = w.send(requests[i][0].leader, requests[i]) })
 	err := worst(errs)
 	w.knowsLeaders = err == nil
 	return err
@@ -269,14 +272,10 @@ func (w *producer) hasArrived(p *partition) (bool, error) {
 	if !p.sent {
 		return false, nil
 	}
-	req, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	from.Partition, from.FetchOffset, from.PartitionMaxBytes = p.index, p.next, 1
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: w.plan.o.As, TopicID: w.plan.topicID, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
-	resp, err := call[*kmsg.FetchResponse](w.plan.target, p.leader, req)
-	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return false, cmp.Or(err, errIncomplete)
+	result, err := w.plan.fetchBatch(p.leader, p.index, p.next)
+	if err != nil {
+		return false, err
 	}
-	result := resp.Topics[0].Partitions[0]
 	if err := errorOf(result.ErrorCode, nil); isTransient(err) {
 		return false, err
 	}

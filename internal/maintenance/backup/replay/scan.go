@@ -99,6 +99,24 @@ func (f *findings) isAborted(log *backup.Log, b record.Batch) bool {
 	return b.Transactional() && i < len(spans) && spans[i].first <= b.BaseOffset()
 }
 
+// eachCommitted calls each with the records of a chunk that the restore produces.
+func (f *findings) eachCommitted(c archive.Chunk, each func(*record.Record) error) error {
+	return eachBatch(c, func(b record.Batch) error {
+		if b.Control() || f.isAborted(c.Log, b) {
+			return nil
+		}
+		for r, err := range b.All() {
+			if err == nil && r.Offset >= c.Log.Start {
+				err = each(r)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 func eachBatch(c archive.Chunk, each func(record.Batch) error) error {
 	for rest := c.Batches; len(rest) > 0; {
 		b, after, err := record.Next(rest)

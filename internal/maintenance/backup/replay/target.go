@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 )
@@ -119,6 +120,10 @@ var ErrMayExist = errors.New("it may have been created all the same")
 // create is never repeated. A topic that exists at the second attempt may be somebody else's.
 func (p *Plan) create(configs map[string]string, validateOnly bool) (*kmsg.CreateTopicsResponseTopic, error) {
 	topic := kmsg.CreateTopicsRequestTopic{Topic: p.o.As, NumPartitions: p.Partitions, ReplicationFactor: p.Factor}
+	if p.Resumes { // it only validates, and a broker looks at no config if the name is in use
+		const longestName, suffix = 249, "-resumed"
+		topic.Topic = p.o.As[:min(len(p.o.As), longestName-len(suffix))] + suffix
+	}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(configs[key])})
 	}
@@ -189,4 +194,16 @@ func (p *Plan) describeCreated() (*kmsg.MetadataResponseTopic, error) {
 		return nil, transient{fmt.Errorf("%s is not the topic that this restore has created", p.o.As)}
 	}
 	return topic, nil
+}
+
+// fetchBatch asks for the batch of the new topic that has an offset.
+func (p *Plan) fetchBatch(leader string, partition int32, offset kafka.Offset) (*kmsg.FetchResponseTopicPartition, error) {
+	req, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, offset, 1
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.o.As, TopicID: p.topicID, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+	resp, err := call[*kmsg.FetchResponse](p.target, leader, req)
+	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return nil, cmp.Or(err, errIncomplete)
+	}
+	return &resp.Topics[0].Partitions[0], nil
 }

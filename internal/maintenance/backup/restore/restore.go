@@ -24,6 +24,8 @@ type Choices struct {
 	ReplicationFactor int // 0 keeps each topic's
 	// BytesPerSecond limits the rate, unless it is 0.
 	BytesPerSecond int64
+	// Parallelism is how many requests are sent at a time. 0 means 8.
+	Parallelism int
 	// Excluded names the topics to leave out. None may be internal, and Read must skip them.
 	Excluded map[string]bool
 }
@@ -42,7 +44,7 @@ type Restore struct {
 	pace    pace
 
 	sumOfEnds kafka.Offset // at the last progress
-	buffers   [parallelRequests][]byte
+	buffers   [][]byte     // one for each request at a time
 }
 
 // log is a partition of the point.
@@ -61,6 +63,7 @@ func New(t *Target, p *backup.Point, choices Choices) (*Restore, error) {
 		Version: t.State.Version, Catalog: p.Catalog,
 		WasOpen: p.Access == backup.AccessOpen, AllowWiderAccess: choices.AllowWiderAccess, Factor: choices.ReplicationFactor,
 	}}
+	r.buffers = make([][]byte, cmp.Or(choices.Parallelism, parallelRequests))
 	c := &r.order.Catalog
 	c.NoACLs = p.Access != backup.AccessByACLs
 	c.NextProducer = max(c.NextProducer, min(p.HighestProducer, standby.MaxRestoredProducer)+1)

@@ -186,10 +186,10 @@ func (r *Restore) send(parts []part) error {
 		}
 		q.parts, q.size = append(q.parts, p), q.size+standby.AppendOverhead+len(p.batches)
 	}
-	queue := backup.NewQueue(r.target.o.Runtime, parallelRequests)
+	queue := backup.NewQueue(r.target.o.Runtime, len(r.buffers))
 	for i, q := range requests {
 		var err error
-		queue.Add(func() { err = r.sendRequest(q, &r.buffers[i%parallelRequests]) }, func() error { return err })
+		queue.Add(func() { err = r.sendRequest(q, &r.buffers[i%len(r.buffers)]) }, func() error { return err })
 	}
 	return queue.Wait()
 }
