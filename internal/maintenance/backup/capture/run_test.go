@@ -1,0 +1,148 @@
+package capture
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/highwatertest"
+	"github.com/highwater/highwater/internal/cluster/describe"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
+	"github.com/highwater/highwater/internal/testkit/must"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+)
+
+// fixture has a node with a record in each of three topics. It is the run's network too.
+type fixture struct {
+	Options
+	t       *testing.T
+	network *backuploop.Network
+
+	mu       sync.Mutex
+	requests []kmsg.Request
+}
+
+func newFixture(t *testing.T) *fixture {
+	t.Parallel()
+	login, err := backuploop.NewLogin(nil, nil)
+	must.Succeed(t, err)
+	f := &fixture{t: t, network: backuploop.NewNetwork(t.Context(), login, "")}
+	t.Cleanup(f.network.Close)
+	f.Options = Options{
+		Store:   archive.Options{Bucket: new(objstoretest.Faulty), Runtime: backuploop.NewRuntime(t.Context())},
+		Network: f, Bootstrap: highwatertest.Start(t).Brokers(), Log: slog.New(slog.DiscardHandler), Run: "01", Interval: time.Millisecond,
+	}
+	c, err := kgo.NewClient(kgo.SeedBrokers(f.Bootstrap...))
+	must.Succeed(t, err)
+	defer c.Close()
+	for name, policy := range map[string]string{"output": "delete", "positions": "delete", "table": "compact"} {
+		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: &policy}}}
+		_, err := c.Request(t.Context(), &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: 60_000})
+		must.Succeed(t, err)
+	}
+	var records []*kgo.Record
+	for _, name := range []string{"output", "positions", "table"} {
+		records = append(records, &kgo.Record{Topic: name, Key: []byte("key"), Value: []byte("value")})
+	}
+	must.Succeed(t, c.ProduceSync(t.Context(), records...).FirstErr())
+	return f
+}
+
+func (f *fixture) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	f.mu.Lock()
+	f.requests = append(f.requests, req)
+	f.mu.Unlock()
+	return f.network.Request(address, req, timeout)
+}
+
+// run calls after with the number of each point, from 1 on, until that returns true.
+func (f *fixture) run(after func(n int, s *backup.Summary) (done bool)) {
+	ctx, stop := context.WithTimeout(f.t.Context(), wait.Patience)
+	defer stop()
+	n := 0
+	f.Completed = func(s *backup.Summary) {
+		n++
+		if after(n, s) {
+			stop()
+		}
+	}
+	if err := Run(ctx, f.Options); !errors.Is(err, context.Canceled) {
+		f.t.Fatal(err)
+	}
+}
+
+func TestProgressIsNotedBeforeOutput(t *testing.T) {
+	f := newFixture(t)
+	f.Progress = func(topic string) bool { return topic == "positions" }
+	f.run(func(int, *backup.Summary) bool { return true })
+	var order [][]string
+	for _, req := range f.requests {
+		if list, ok := req.(*kmsg.ListOffsetsRequest); ok && list.Topics[0].Partitions[0].Timestamp == describe.Latest {
+			var topics []string
+			for _, of := range list.Topics {
+				topics = append(topics, of.Topic)
+			}
+			order = append(order, topics)
+		}
+	}
+	if got := fmt.Sprint(order[len(order)-3:]); got != "[[positions] [table] [output]]" {
+		t.Error(got)
+	}
+}
+
+func TestNewConnectionNeedsProof(t *testing.T) {
+	f := newFixture(t)
+	var connections int64
+	f.Connections = func(string) int64 { return connections }
+	refetches := func(req kmsg.Request) bool {
+		fetch, ok := req.(*kmsg.FetchRequest)
+		return ok && fetch.Topics[0].Partitions[0].FetchOffset == 0
+	}
+	f.run(func(n int, _ *backup.Summary) bool {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if got := slices.ContainsFunc(f.requests, refetches); n > 1 && got != (n == 3) {
+			t.Errorf("point %d has fetched a last batch again: %v", n, got)
+		}
+		f.requests = nil
+		if n == 2 {
+			connections++
+		}
+		return n == 4
+	})
+}
+
+func TestPointAfterEmptiedBucketIsWhole(t *testing.T) {
+	f, ctx, lost := newFixture(t), t.Context(), 0
+	f.Lost = func(objects int) { lost += objects }
+	f.run(func(n int, s *backup.Summary) bool {
+		store := archive.Open(f.Store, s.Cluster)
+		p, err := store.Point(ctx, s.ID)
+		must.Succeed(t, err)
+		c, err := store.Contents(ctx, p, nil)
+		must.Succeed(t, err)
+		if records, err := c.Verify(ctx, nil); records != 3 || err != nil || (lost > 0) != (n > 2) {
+			t.Errorf("point %d has %d records, after %d lost objects: %v", n, records, lost, err)
+		}
+		if n == 2 {
+			var keys []string
+			must.Succeed(t, f.Store.Bucket.List(ctx, "", func(o objstore.Object) { keys = append(keys, o.Key) }))
+			for _, key := range keys {
+				must.Succeed(t, f.Store.Bucket.Delete(ctx, key))
+			}
+		}
+		return n == 4
+	})
+}
