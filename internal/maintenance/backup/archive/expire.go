@@ -56,8 +56,11 @@ func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, err
 	if err != nil {
 		return Expiry{}, err
 	}
-	names, err := s.listAll(ctx, s.path(horizons, ""), s.path(marks, ""))
-	stored, marked := highest(names[0]), names[1]
+	stored, err := s.horizon(ctx)
+	if err != nil {
+		return Expiry{}, err
+	}
+	marked, err := s.marks(ctx)
 	live := listed(ids[0], stored, nil)
 	if err != nil || len(live) == 0 {
 		return Expiry{}, err

@@ -3,8 +3,12 @@ package archive
 import (
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
 
 func TestThinning(t *testing.T) {
@@ -29,6 +33,45 @@ func TestThinning(t *testing.T) {
 	if err != nil || len(e.Kept) != 1 || s.keys(marks) != nil || len(s.keys(states)) != 1 {
 		t.Errorf("%+v, %v", e, err)
 	}
+}
+
+// backwardRuntime runs the jobs that were started together from the last to the first.
+type backwardRuntime struct {
+	serialRuntime
+	jobs []func()
+}
+
+func (r *backwardRuntime) Go(f func()) (wait func()) {
+	r.jobs = append(r.jobs, f)
+	return func() {
+		jobs := r.jobs
+		r.jobs = nil
+		for _, job := range slices.Backward(jobs) {
+			job()
+		}
+	}
+}
+
+// The first expiry is done just before the second lists the horizons.
+func TestTwoExpiriesKeepThinnedPoint(t *testing.T) {
+	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	daily := s.addPoint(1, 10)
+	s.addPoint(1, 10)
+	s.addPoint(1, 10)
+	keep, bucket := Keep{All: s.now, Daily: s.now.Add(-time.Hour)}, s.o.Bucket.(*objstoretest.Faulty)
+	bucket.Decide = func(op, key string) objstoretest.Fault {
+		if op == "list" && strings.Contains(key, string(horizons)) {
+			bucket.Decide = nil
+			_, err := s.Expire(ctx, keep, false)
+			s.must(err)
+		}
+		return objstoretest.None
+	}
+	o := s.o
+	o.Runtime = new(backwardRuntime)
+	_, err := Open(o, s.cluster).Expire(ctx, keep, false)
+	s.must(err)
+	s.expectWhole(daily)
 }
 
 func TestExpireReadsFewStates(t *testing.T) {

@@ -75,11 +75,22 @@ func Clusters(ctx context.Context, o Options) ([]string, error) {
 
 // Points returns the points that have not expired, with the oldest first.
 func (s *Store) Points(ctx context.Context) ([]Listed, error) {
-	names, err := s.listAll(ctx, s.path(points, ""), s.path(horizons, ""), s.path(marks, ""))
+	names, err := s.listAll(ctx, s.path(points, ""), s.path(horizons, ""))
 	if err != nil {
 		return nil, err
 	}
-	return listed(names[0], highest(names[1]), names[2]), nil
+	marked, err := s.marks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return listed(names[0], highest(names[1]), marked), nil
+}
+
+// marks returns the IDs of the points that stay below the horizon. Read the horizon first. An
+// expiry stores it after its marks, so the other order could miss the marks of a new horizon.
+func (s *Store) marks(ctx context.Context) ([]string, error) {
+	names, err := s.listAll(ctx, s.path(marks, ""))
+	return names[0], err
 }
 
 // listed returns the IDs in their order, without those below the horizon that have no mark.
