@@ -103,6 +103,9 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 	if int(p.Factor) < original.Factor {
 		p.Notes = append(p.Notes, fmt.Sprintf("The original had %d replicas.", original.Factor))
 	}
+	if _, most := turnsOf(o.Point, o.Topic); most > 1 {
+		p.Notes = append(p.Notes, "A partition has several dropped copies. They are restored one after another, so the records that they share are repeated.")
+	}
 	if p.defaults, err = p.validate(nil); err != nil {
 		return nil, err
 	}
@@ -149,6 +152,7 @@ func (p *Plan) compareAccess() error {
 // Scan reads the topic through, so that any damage shows before something is created. It then
 // chooses the configs. progress gets the bytes so far.
 func (p *Plan) Scan(ctx context.Context, c Contents, progress func(bytes int64)) (err error) {
+	c = inTurns(c, p.o.Point, p.o.Topic)
 	if p.found, err = scan(ctx, c, progress); err != nil {
 		return err
 	}

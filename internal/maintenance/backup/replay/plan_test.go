@@ -202,6 +202,37 @@ func TestResume(t *testing.T) {
 	}
 }
 
+// chunkList gives one chunk after another.
+type chunkList []archive.Chunk
+
+func (l chunkList) Read(_ context.Context, _ func(*backup.Log) kafka.Offset, each func([]archive.Chunk) error) error {
+	for _, c := range l {
+		if err := each([]archive.Chunk{c}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A log has forked twice between two points. Its dropped copies share their first record.
+func TestDroppedCopiesFollowEachOther(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	f.point.Logs = []backup.Log{{Topic: "old"}, {Topic: "old"}}
+	for _, v := range []string{"shared", "first", "second"} {
+		f.write(0, v)
+	}
+	first, second := &f.point.Logs[0], &f.point.Logs[1]
+	chunks := chunkList{{Log: first, Batches: f.batches[0]}, {Log: second, Batches: f.batches[0]}, {Log: first, Batches: f.batches[1]}, {Log: second, Batches: f.batches[2]}}
+	p, err := NewPlan(ctx, Options{Network: f, Runtime: backuploop.NewRuntime(ctx), Bootstrap: f.cluster.Brokers(), Point: &f.point, Topic: "old", As: "new"})
+	must.Succeed(t, err)
+	must.Succeed(t, p.Scan(ctx, chunks, func(int64) {}))
+	must.Succeed(t, f.run(p))
+	f.expect("shared", "first", "shared", "second")
+	if !strings.Contains(fmt.Sprint(p.Notes), "repeated") {
+		t.Errorf("the notes are %q", p.Notes)
+	}
+}
+
 func TestOtherWriter(t *testing.T) {
 	f := newFixture(t)
 	for range 3 {
