@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -39,6 +40,24 @@ type survey struct {
 	job
 	logs     map[*archive.Chain]*backup.Log
 	findings *archive.Findings
+}
+
+// losses returns a function that says why a chain is damaged, or nil. A chain that has begun at a
+// fork during the survey counts as damaged if the one that it shares a part of is.
+func (v *survey) losses() func(*archive.Chain) error {
+	byCopy := map[int64]error{}
+	for log, err := range v.findings.Lost { // in any order
+		byCopy[log.Copy] = err
+	}
+	return func(c *archive.Chain) (err error) {
+		if log := v.logs[c]; log != nil {
+			return v.findings.Lost[log]
+		}
+		for _, shared := range c.Earlier {
+			err = cmp.Or(err, byCopy[shared.Copy])
+		}
+		return err
+	}
 }
 
 // beginSurvey checks the copies as they are now, if that is due.
@@ -125,9 +144,10 @@ func (r *runner) stopDamaged(v *survey) {
 			r.o.Log.Warn("an index or a list is missing or damaged; writing it again if its packs are known", "error", err)
 		}
 	}
+	lossOf := v.losses()
 	for _, p := range r.partitions {
 		for _, c := range p.copies() {
-			err := v.findings.Lost[v.logs[c.chain]]
+			err := lossOf(c.chain)
 			if err == nil {
 				continue
 			}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -146,3 +148,49 @@ func TestPointAfterEmptiedBucketIsWhole(t *testing.T) {
 		return n == 4
 	})
 }
+
+// The point that has the new copies can't be stored, so the run goes back to the damaged ones. Its
+// next survey takes longer than a point usually waits.
+func TestKnownLossOutlastsAFailedPoint(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	f.Patience, f.CheckEvery = 300*time.Millisecond, time.Hour
+	var found, failed atomic.Bool
+	f.Lost = func(objects int) { found.Store(found.Load() || objects > 0) }
+	f.Failed = func(error) { failed.Store(true) }
+	f.Store.Bucket = &objstoretest.Faulty{Decide: func(op, key string) objstoretest.Fault {
+		switch {
+		case op == "put" && strings.HasPrefix(key, "states/") && found.Load() && !failed.Load():
+			return objstoretest.Fail
+		case op == "list" && strings.HasPrefix(key, "packs/") && failed.Load():
+			time.Sleep(2 * f.Patience)
+		}
+		return objstoretest.None
+	}}
+	f.Store.Runtime = hurriedRuntime{f.Store.Runtime}
+	f.run(func(n int, s *backup.Summary) bool {
+		if n == 1 { // only the scrub can find this damage
+			var all []objstore.Object
+			must.Succeed(t, f.Store.Bucket.List(ctx, "packs/", func(o objstore.Object) { all = append(all, o) }))
+			for _, o := range all {
+				must.Succeed(t, f.Store.Bucket.Put(ctx, o.Key, objstore.Bytes(make([]byte, o.Size))))
+			}
+		}
+		if !failed.Load() {
+			return false
+		}
+		store := archive.Open(f.Store, s.Cluster)
+		p, err := store.Point(ctx, s.ID)
+		must.Succeed(t, err)
+		c, err := store.Contents(ctx, p, nil)
+		must.Succeed(t, err)
+		if _, err := c.Verify(ctx, nil); err != nil {
+			t.Errorf("the point has the lacks %v: %v", s.Lacks, err)
+		}
+		return true
+	})
+}
+
+// hurriedRuntime shortens the pauses between the attempts at a request.
+type hurriedRuntime struct{ backup.Runtime }
+
+func (r hurriedRuntime) Sleep(d time.Duration) { r.Runtime.Sleep(min(d, 10*time.Millisecond)) }

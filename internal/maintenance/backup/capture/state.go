@@ -47,6 +47,7 @@ func (r *runner) resume() (*archive.State, error) {
 		return nil, err
 	}
 	r.cancelSurvey()
+	r.suspects = r.suspects || len(r.reported) > 0 // this state may be from before those findings
 	r.noteScrubbed(state.Checked)
 	return state, r.checkChoice()
 }
