@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/partition/cutlog"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -84,22 +85,50 @@ func (at *positions) finish(logs []*backup.Log) []Hole {
 
 // filler makes a log with holes valid. A hole may have had the marker of any transaction that is
 // open before it. Without one, that transaction would stop consumers for ever, or be committed with
-// its producer's next. So each gets an abort marker in the hole, as far as that has offsets.
+// its producer's next. So each gets an abort marker in the hole. If that has too few offsets, the
+// producer's next marker becomes an abort marker instead.
 type filler struct {
-	end   kafka.Offset // of the batches so far
-	epoch kafka.LeaderEpoch
-	open  map[kafka.ProducerID]kafka.ProducerEpoch
+	end      kafka.Offset // of the batches so far
+	epoch    kafka.LeaderEpoch
+	open     map[kafka.ProducerID]kafka.ProducerEpoch
+	unmarked map[kafka.ProducerID]bool // open ones whose marker has not fitted into a hole
 }
 
-func (f *filler) note(batches []byte) {
+func newFiller(log *backup.Log) *filler {
+	return &filler{end: log.Start, open: map[kafka.ProducerID]kafka.ProducerEpoch{}, unmarked: map[kafka.ProducerID]bool{}}
+}
+
+// take notes the next batches, and returns them as they are restored.
+func (f *filler) take(batches []byte) []byte {
+	edits := len(f.unmarked) > 0
+	var edited []byte
 	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) {
 		f.end, f.epoch = b.NextOffset(), b.PartitionLeaderEpoch()
+		producer := b.ProducerID()
 		if b.Control() {
-			delete(f.open, b.ProducerID())
+			if f.unmarked[producer] {
+				b = asAbort(b)
+			}
+			delete(f.open, producer)
+			delete(f.unmarked, producer)
 		} else if b.Transactional() {
-			f.open[b.ProducerID()] = b.ProducerEpoch()
+			f.open[producer] = b.ProducerEpoch()
+		}
+		if edits {
+			edited = append(edited, b...)
 		}
 	}
+	if edits {
+		return edited
+	}
+	return batches
+}
+
+func asAbort(marker record.Batch) record.Batch {
+	if abort := cutlog.AsAbort(marker); abort != nil {
+		return abort
+	}
+	return marker
 }
 
 // abortBefore returns the markers for the hole before an offset.
@@ -110,8 +139,9 @@ func (f *filler) abortBefore(offset kafka.Offset, at time.Time) (markers []byte)
 	for _, producer := range slices.Sorted(maps.Keys(f.open)) {
 		if f.end < offset {
 			marker := record.MarkerBatch(f.end, f.epoch, at.UnixMilli(), producer, f.open[producer], record.Marker{Type: record.Abort})
-			markers = append(markers, marker...)
-			f.note(marker)
+			markers = append(markers, f.take(marker)...)
+		} else {
+			f.unmarked[producer] = true
 		}
 	}
 	return markers

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/backup"
+	"github.com/highwater/highwater/internal/partition/cutlog"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
@@ -91,25 +93,13 @@ func (s *testStore) expectAllBut(id, object string, good []byte) (reported bool)
 // The second pack has the marker of an aborted transaction, and the last has the log's end.
 func TestHoleAbortsOpenTransaction(t *testing.T) {
 	eachFormat(t, func(t *testing.T, s *testStore) {
-		transact := func() {
-			o := record.DefaultBatchOptions(s.logs[0].End)
-			o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 7, 0, 0, true
-			builder := record.NewBuilder(o)
-			builder.Append(0, nil, nil)
-			b, err := builder.Build()
-			s.must(err)
-			s.append(0, b)
-		}
-		end := func(as record.ControlType) {
-			s.append(0, record.MarkerBatch(s.logs[0].End, 0, 0, 7, 0, record.Marker{Type: as}))
-		}
-		transact()
+		s.transact(7)
 		s.commit()
-		end(record.Abort)
+		s.end(7, record.Abort)
 		s.write(0, 1)
 		s.commit()
-		transact()
-		end(record.Commit)
+		s.transact(7)
+		s.end(7, record.Commit)
 		s.commit()
 		p, err := s.Point(t.Context(), s.addPoint(2, 1))
 		s.must(err)
@@ -132,4 +122,85 @@ func TestHoleAbortsOpenTransaction(t *testing.T) {
 			t.Error(text)
 		}
 	})
+}
+
+// Without its index, a merged layer has the old packs' tables too. If one of its new packs is also
+// lost, those tables have batches that are older than the ones in the next new pack.
+func TestRebuiltLayerKeepsTheOrder(t *testing.T) {
+	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s.w.PackBytes = 16 << 10
+	s.setLogs(strings.Split("abcdefghijklmnop", "")...)
+	for range fanOut {
+		for i := range s.logs[1:] {
+			s.write(i, 110)
+		}
+		s.write(len(s.logs)-1, 3000) // so that the old packs stay
+		s.commit()
+	}
+	p, err := s.Point(ctx, s.commit())
+	s.must(err)
+	s.must(s.o.Bucket.Delete(ctx, s.keys(packs)[fanOut]))
+	s.o.Bucket = withoutIndexes{s.o.Bucket}
+	c, err := s.Salvage(ctx, p, nil)
+	s.must(err)
+	got := s.read(c)
+	for _, log := range c.logs {
+		want := slices.Clone(s.batches[log.Topic])
+		for _, h := range slices.Backward(c.Holes()) {
+			if h.Log == log {
+				want = slices.Delete(want, int(h.From), int(h.End))
+			}
+		}
+		if !slices.EqualFunc(got[log.Topic], want, bytes.Equal) {
+			t.Errorf("%s has %d batches, which differ from the %d outside its holes", log.Topic, len(got[log.Topic]), len(want))
+		}
+	}
+}
+
+// The hole has one offset, with the abort marker of the last of three open transactions.
+func TestSmallHoleAbortsAllOpenTransactions(t *testing.T) {
+	s := newTestStore(t, NewestFormat, nil)
+	s.setLogs("a")
+	for _, producer := range []kafka.ProducerID{7, 8, 9} {
+		s.transact(producer)
+	}
+	s.commit()
+	s.end(9, record.Abort)
+	s.commit()
+	s.transact(9)
+	s.end(9, record.Commit)
+	s.transact(9)
+	s.end(9, record.Commit)
+	s.logs[0].Open = []backup.Open{{Producer: 8, Commits: true}}
+	p, err := s.Point(t.Context(), s.commit())
+	s.must(err)
+	s.must(s.o.Bucket.Delete(t.Context(), s.keys(packs)[1]))
+	c, err := s.Salvage(t.Context(), p, nil)
+	s.must(err)
+	var got []string
+	for _, b := range s.read(c)["a"] {
+		if b := record.Batch(b); b.Control() {
+			s.must(b.Check())
+			commits := cutlog.AsAbort(b) != nil
+			got = append(got, fmt.Sprint(b.BaseOffset(), b.ProducerID(), commits))
+		}
+	}
+	if text := strings.Join(got, ", "); text != "3 7 false, 5 9 false, 7 9 true, 8 8 false" {
+		t.Error(text)
+	}
+}
+
+// transact adds a record of a transaction to the first log.
+func (s *testStore) transact(producer kafka.ProducerID) {
+	o := record.DefaultBatchOptions(s.logs[0].End)
+	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = producer, 0, 0, true
+	builder := record.NewBuilder(o)
+	builder.Append(0, nil, nil)
+	b, err := builder.Build()
+	s.must(err)
+	s.append(0, b)
+}
+
+func (s *testStore) end(producer kafka.ProducerID, as record.ControlType) {
+	s.append(0, record.MarkerBatch(s.logs[0].End, 0, 0, producer, 0, record.Marker{Type: as}))
 }

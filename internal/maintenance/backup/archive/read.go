@@ -30,7 +30,7 @@ func (c *Contents) Read(ctx context.Context, from func(*backup.Log) kafka.Offset
 	if c.skips {
 		from, r.fillers = nil, map[*backup.Log]*filler{}
 		for _, log := range c.logs {
-			r.fillers[log] = &filler{end: log.Start, open: map[kafka.ProducerID]kafka.ProducerEpoch{}}
+			r.fillers[log] = newFiller(log)
 		}
 	}
 	err := r.read(from)
@@ -120,11 +120,11 @@ func (r *reader) read(from func(*backup.Log) kafka.Offset) error {
 	}
 	var last []Chunk
 	for _, log := range r.logs {
-		var batches []byte
+		batches := closingMarkers(log, r.from[log], r.point.Time)
 		if f := r.fillers[log]; f != nil {
-			batches = f.finish(log, r.point.Time)
+			filling := f.finish(log, r.point.Time)
+			batches = append(filling, f.take(batches)...)
 		}
-		batches = append(batches, closingMarkers(log, r.from[log], r.point.Time)...)
 		if batches != nil {
 			last = append(last, Chunk{log, batches})
 		}
@@ -163,7 +163,11 @@ func (r *reader) take(s step, batches [][]byte, fault error) error {
 	if fault != nil && r.failed != nil {
 		r.failed(s.Name, fault)
 	}
-	for _, p := range s.portions {
+	// If a merged layer has lost its index and a pack, older packs stand in for parts of that pack.
+	// Those may come after later offsets, and have then been named as a hole.
+	late := make([]bool, len(s.portions))
+	for i, p := range s.portions {
+		late[i] = p.end() <= r.at.next[p.log]
 		r.at.pass(p, fault)
 	}
 	if r.stops && r.at.holes != nil {
@@ -181,11 +185,14 @@ func (r *reader) take(s step, batches [][]byte, fault error) error {
 		}
 	}
 	for i, p := range s.portions {
+		if late[i] {
+			continue
+		}
 		if f := r.fillers[p.log]; f != nil {
 			if markers := f.abortBefore(p.From, r.point.Time); markers != nil {
 				add(p.log, markers)
 			}
-			f.note(batches[i])
+			batches[i] = f.take(batches[i])
 		}
 		add(p.log, batches[i])
 	}
