@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
@@ -116,6 +117,28 @@ func TestLifeOfAStore(t *testing.T) {
 	s.expect("expire --keep 0s --dry-run", 0, "Would remove 3 points")
 	s.expect("expire --keep 0s", 0, "Removed 3 points.*Kept 1 point")
 	s.expect("verify", 0, "10 records")
+}
+
+func TestVerifyReadsDroppedCopies(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
+	v.Create("b")
+	s := newSession(t, v.Addr)
+	s.expect("run B --once", 0, "2 topics")
+	c, err := kgo.NewClient(kgo.SeedBrokers(v.Addr))
+	s.must(err)
+	defer c.Close()
+	_, err = c.Request(t.Context(), &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("a")}}, TimeoutMillis: 60_000})
+	s.must(err)
+	v.Settle()
+	s.expect("run B --once", 0, "deleted")
+	s.expect("verify", 0, "intact")
+	packs, err := filepath.Glob(filepath.Join(s.dir, "packs/*/*/*"))
+	s.must(err)
+	s.must(os.Remove(packs[0]))
+	s.expect("verify", 1, "--dropped.*"+filepath.Base(packs[0]))
 }
 
 func TestOfflinePartitionIsNoSuccess(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
@@ -42,6 +43,9 @@ func verifyCommand(c *command) error {
 	if err != nil {
 		return c.notVerified(err)
 	}
+	if err := c.verifyDropped(point); err != nil {
+		return err
+	}
 	if contents.Flaws != nil {
 		c.Env.Stdout = c.Env.Stderr
 		c.section("All records can be restored, but these objects are damaged:", strings.Split(errors.Join(contents.Flaws...).Error(), "\n"))
@@ -50,6 +54,24 @@ func verifyCommand(c *command) error {
 	}
 	c.Env.Printf("The point is intact: %s, %s in %s.\n", tool.Many(int(records), "record"), clusterview.SizeText(contents.Bytes), tool.Many(contents.Objects, "object"))
 	return nil
+}
+
+// verifyDropped reads the copies that only this point has.
+func (c *command) verifyDropped(p *backup.Point) error {
+	if p.Dropped == nil {
+		return nil
+	}
+	contents, err := c.store.Contents(c.ctx, p.WithDropped(), nil)
+	if err == nil {
+		_, err = contents.Verify(c.ctx, nil)
+	}
+	if !archive.IsLoss(err) {
+		return err
+	}
+	c.Env.Stdout = c.Env.Stderr
+	c.section("The point can be restored, but the copies for restore --dropped are damaged:", strings.Split(err.Error(), "\n"))
+	c.Env.Println("With --skip-lost, that restores their other records.")
+	return tool.Exit(1)
 }
 
 // notVerified tells damage from a store that has only failed to answer.
