@@ -152,10 +152,11 @@ func (c *clusterRestore) run() (err error) {
 		sent += bytes
 		c.progress("sent %s; the cluster has %d%% of the offsets", clusterview.SizeText(sent), job.Percent())
 	}
-	if err := job.Run(c.ctx, c.contents.Read); err != nil {
+	err = job.Run(c.ctx, c.contents.Read)
+	c.printHoles("These records are lost, and were left out:", c.contents.Holes()) // a repetition may not meet them again
+	if err != nil {
 		return err
 	}
-	c.printHoles("These records are lost, and were left out:", c.contents.Holes())
 	c.Env.Printf("The restore is done. Cluster %s serves clients.\n", c.target.Cluster)
 	c.printNextSteps()
 	return nil

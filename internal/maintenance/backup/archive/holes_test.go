@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -187,6 +188,25 @@ func TestSmallHoleAbortsAllOpenTransactions(t *testing.T) {
 	}
 	if text := strings.Join(got, ", "); text != "3 7 false, 5 9 false, 7 9 true, 8 8 false" {
 		t.Error(text)
+	}
+}
+
+// The cluster keeps what an interrupted read has sent, and with it the holes.
+func TestInterruptedReadKeepsItsHoles(t *testing.T) {
+	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s.addPoint(1, 1)
+	p, err := s.Point(ctx, s.addPoint(1, 1))
+	s.must(err)
+	c, err := s.Salvage(ctx, p, nil)
+	s.must(err)
+	s.flip(s.keys(packs)[0])
+	if err := c.Read(ctx, nil, func([]Chunk) error { return io.ErrClosedPipe }); !errors.Is(err, io.ErrClosedPipe) || len(c.Holes()) != 2 {
+		t.Errorf("%v, with the holes %v", err, c.Holes())
+	}
+	s.flip(s.keys(packs)[0]) // it is intact again
+	s.read(c)
+	if len(c.Holes()) != 2 {
+		t.Errorf("after the second read, the holes are %v", c.Holes())
 	}
 }
 

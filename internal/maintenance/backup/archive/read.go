@@ -34,8 +34,8 @@ func (c *Contents) Read(ctx context.Context, from func(*backup.Log) kafka.Offset
 		}
 	}
 	err := r.read(from)
-	if err == nil && c.skips {
-		c.holes = r.at.holes
+	if c.skips { // also after an error, because the caller keeps what it has got
+		c.holes = append(c.holes, r.at.holes...)
 	}
 	return err
 }
