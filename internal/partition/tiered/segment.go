@@ -27,8 +27,8 @@ type Segment struct {
 	// Missing is set if this broker's store lacks the objects, or they can't be used. No record
 	// says that: see Catalog.SetMissing.
 	Missing bool
-	// Doubted is an offset from which on this broker has read damaged bytes, or nil. The store can't
-	// notice those, so each verification reads from there again.
+	// Doubted is an offset from which on this broker has read damaged bytes, or nil. The store
+	// can't notice those, so each verification reads from there again.
 	Doubted *kafka.Offset
 	Fork    Fork
 }

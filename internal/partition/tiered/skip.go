@@ -28,8 +28,9 @@ type Loss struct {
 	// Guessed has the transactions that count as committed, although the range may have had their
 	// abort marker. Only the leader reports them.
 	Guessed []Transaction `json:"guessed,omitempty"`
-	// Remains is the part of Lost whose objects are only damaged or incomplete, so that consumers may
-	// get some of its records. Doubted has the offsets of that damage. Only the leader reports both.
+	// Remains is the part of Lost whose objects are only damaged or incomplete, so that consumers
+	// may get some of its records. Doubted has the offsets of that damage. Only the leader reports
+	// both.
 	Remains []Range        `json:"remains,omitempty"`
 	Doubted []kafka.Offset `json:"doubted,omitempty"`
 }
