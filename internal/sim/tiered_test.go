@@ -281,7 +281,7 @@ func (m *tiering) lag(n *raftNode) {
 func (m *tiering) elect(n *raftNode) {
 	if p := m.state(); p.InISR(n.id) && p.Leader != kafka.NoBroker {
 		m.prefer(tieredTopic, n)
-	} else if m.unclean && n.serves() {
+	} else if m.unclean && n.serves() && m.image().Broker(n.id).HasDirectory(p.Directory(n.id)) { // as a controller demands
 		m.impose(n)
 	}
 }
