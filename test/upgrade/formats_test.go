@@ -113,7 +113,7 @@ func remoteSegment(t *testing.T, state tiered.State, notStored ...string) pin.Fo
 			return r.Segment, err
 		},
 		MakeValid: func(s *tiered.Segment) { s.State = state },
-		NotStored: append(notStored, ".Doomed", ".Missing", ".Fork"),
+		NotStored: append(notStored, ".Doomed", ".Missing", ".Doubted", ".Fork"),
 	}.Format()
 }
 
