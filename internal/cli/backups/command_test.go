@@ -58,7 +58,7 @@ func (s *session) must(err error) {
 }
 
 func TestMistakes(t *testing.T) {
-	s := newSession(t, "")
+	s := newSession(t, "localhost:1")
 	for line, want := range map[string]string{
 		"lsit":                         "must be a command",
 		"list":                         "doesn't exist.*mounted",
@@ -72,6 +72,7 @@ func TestMistakes(t *testing.T) {
 		"run --topics --once":          "--topics needs a value",
 		"run --interval 0s":            "must be positive",
 		"restore --topic=":             "needs a value",
+		"restore B --topic a --resume": "needs --point",
 		"restore --as a":               "needs --topic",
 		"restore --yes=false":          "takes no value",
 	} {

@@ -23,7 +23,7 @@ func expireCommand(c *command) error {
 	keepOption := c.Value("keep", "duration", "REQUIRED: Keep the points of this long a time, such as 36h, 7d or 4w.")
 	hourly := c.Value("keep-hourly", "duration", "Also keep the first point of each hour for this long.")
 	daily := c.Value("keep-daily", "duration", "Also keep the first point of each day, in UTC, for this long.")
-	unchecked := c.Flag("skip-check", "Don't read records to see that an intact point stays.")
+	unchecked := c.Flag("skip-check", "Don't read records to see that an intact point stays, and give up old points whose state is lost.")
 	dryRun := c.addDryRun("Show what would be removed, and change nothing.")
 	if err := c.parse(aboutExpire); err != nil {
 		return err
@@ -59,6 +59,9 @@ func expireCommand(c *command) error {
 	c.Env.Printf("%s %s.\n", removed, spanOf(e.Points))
 	c.Env.Printf("%s %s with %s.\n", removed, tool.Many(e.Objects, "object"), clusterview.SizeText(e.Bytes))
 	c.Env.Printf("%s %s.\n", kept, spanOf(e.Kept))
+	for _, damage := range e.Damaged {
+		c.Env.Errorf("Warning: %v", damage)
+	}
 	if c.Has(dryRun) {
 		c.Env.Println("Nothing was changed (--dry-run).")
 	}

@@ -20,7 +20,7 @@ With --topic it produces one topic's committed records to a new topic of a runni
   highwater backup restore --store s3://backups/east --bootstrap-server new:9092 --at 2027-01-05T14:30Z
   highwater backup restore --store s3://backups/east --bootstrap-server east:9092 --topic orders --as orders-restored
 
-It shows its plan, and asks. It can be repeated after an interruption; with --topic, add --resume.
+It shows its plan, and asks. It can be repeated after an interruption; with --topic, add --resume and --point.
 The exit status is 1 for a refusal, and 2 for an error.
 `
 
@@ -57,11 +57,14 @@ func restoreCommand(c *command) error {
 	if err := cmp.Or(choice.read(), r.brokers.read(nil)); err != nil {
 		return err
 	}
+	r.chosen = choice.isGiven()
+	if r.resumes && !c.Has(choice.id) {
+		return errors.New("--resume needs --point with the ID that the interrupted restore has printed, because a later point may have other records")
+	}
 	var err error
 	if r.point, err = choice.load(); err != nil {
 		return err
 	}
-	r.chosen = choice.isGiven()
 	c.printPoint(&r.point.Summary)
 	if err := r.brokers.reach(); err != nil {
 		return err
@@ -83,7 +86,7 @@ func (r *restoring) readOptions() error {
 	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost.")
 	dropped := r.Flag("dropped", "With --topic: restore the records that the point names in its lacks forked and deleted.")
 	skipLost := r.Flag("skip-lost", "Leave out the records whose objects are missing or damaged, and name their offsets.")
-	resume := r.Flag("resume", "With --topic: go on in the topic that an interrupted restore of the same point has left.")
+	resume := r.Flag("resume", "With --topic and --point: go on in the topic that an interrupted restore of the same point has left.")
 	r.repeatable = append(r.repeatable, exclude)
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")

@@ -39,7 +39,7 @@ func restoreTopic(r *restoring) error {
 	case errors.Is(err, replay.ErrExists):
 		r.Env.Errorf("Refused: the cluster has a topic %s, and a restore changes nothing that exists. Choose a free name with --as.", r.as)
 		r.Env.Errorf("Applications may have written to that topic, and it may have the only copy of their records. Delete it only if an interrupted restore has left it, and nothing else has written to it.")
-		r.Env.Errorf("To go on with such a restore, add --resume.")
+		r.Env.Errorf("To go on with such a restore, add --resume and its --point.")
 	case archive.LostTopics(err) != nil && t.resume == "":
 		t.resume = "Nothing was changed. " + skipLostAdvice
 		return err
@@ -98,9 +98,23 @@ func (t *topicRestore) scan() error {
 		return err
 	}
 	t.contents = contents
-	return t.plan.Scan(t.ctx, contents, func(done int64) {
+	return t.plan.Scan(t.ctx, t.spooled(), func(done int64) {
 		t.progress("%s of %s checked", clusterview.SizeText(min(done, contents.Bytes)), clusterview.SizeText(contents.Bytes))
 	})
+}
+
+// spooled returns contents that are downloaded once, although the restore reads them twice.
+func (t *topicRestore) spooled() replay.Contents {
+	if t.dryRun {
+		return t.contents
+	}
+	file, err := createSpool(t.contents.Bytes)
+	if err != nil {
+		t.plan.Notes = append(t.plan.Notes, fmt.Sprintf("The objects are read twice, because no temporary file can keep them: %v. TMPDIR can name another directory.", err))
+		return t.contents
+	}
+	t.closers = append(t.closers, func() { file.Close() })
+	return replay.WithSpool(t.contents, file)
 }
 
 func (t *topicRestore) printPlan() {
@@ -121,7 +135,7 @@ func (t *topicRestore) printPlan() {
 	}
 	t.section("The plan for cluster "+p.Cluster+":", steps)
 	t.section("Notes:", p.Notes)
-	t.Env.Printf("Let no application use %s until the restore has ended. After an interruption, repeat the command with --resume.\n", t.as)
+	t.Env.Printf("Let no application use %s until the restore has ended. After an interruption, repeat the command with --resume and the same --point.\n", t.as)
 }
 
 func (t *topicRestore) produce() error {

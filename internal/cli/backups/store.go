@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -100,7 +101,11 @@ func (c *command) openStore() error {
 	case wanted == "":
 		wanted = clusters[0]
 	case !slices.Contains(clusters, wanted):
-		return fmt.Errorf("%s has no backup of cluster %s, but of %s", url, wanted, strings.Join(clusters, ", "))
+		first, err := archive.Succeeded(c.ctx, options, clusters, wanted)
+		if first == "" {
+			return cmp.Or(err, fmt.Errorf("%s has no backup of cluster %s, but of %s", url, wanted, strings.Join(clusters, ", ")))
+		}
+		wanted = first
 	}
 	c.store = archive.Open(options, wanted)
 	return nil

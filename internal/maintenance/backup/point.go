@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 // The JSON forms of this package's types are stored. docs/format/backup.md describes them.
@@ -19,6 +20,8 @@ type Point struct {
 	// Dropped has the last state of each copy that the backup has given up since the point before.
 	// A lack names each. They are in the order in which they were dropped.
 	Dropped []Log `json:"Dropped,omitempty"`
+	// Deleted describes those of their topics that the catalog no longer has.
+	Deleted []DeletedTopic `json:"Deleted,omitempty"`
 	// Layers locates the batches in format 2. Each log's batches follow their order.
 	Layers []Layer `json:"Layers,omitempty"`
 	// Offsets has the groups' offsets if the catalog lacks __consumer_offsets.
@@ -27,29 +30,51 @@ type Point struct {
 	HighestProducer kafka.ProducerID `json:"HighestProducer"`
 }
 
-// WithDropped returns a point that has the dropped copies in place of the logs. Its catalog also
-// has the topics that were deleted.
+// DeletedTopic is a topic as the backup has last seen it.
+type DeletedTopic struct {
+	describe.Topic
+	Config *metadata.Config `json:"Config,omitempty"` // nil if it is unknown
+}
+
+// WithDropped returns a point that has the dropped copies in place of the logs. Its catalog has
+// the deleted topics in place of any that have got their names.
 func (p *Point) WithDropped() *Point {
 	q := *p
-	q.Logs, q.Dropped, q.Catalog.Topics = p.Dropped, nil, nil
-	for _, log := range p.Dropped {
-		isIt := func(t describe.Topic) bool { return t.Name == log.Topic }
-		if !slices.ContainsFunc(q.Catalog.Topics, isIt) {
-			t := describe.Topic{ID: log.TopicID, Name: log.Topic, Factor: unknownFactor}
-			if i := slices.IndexFunc(p.Catalog.Topics, isIt); i >= 0 {
-				t = p.Catalog.Topics[i]
-			}
-			q.Catalog.Topics = append(q.Catalog.Topics, t)
-		}
-		t := &q.Catalog.Topics[slices.IndexFunc(q.Catalog.Topics, isIt)]
-		if int(log.Partition) >= len(t.Leaders) {
-			t.Leaders = make([]describe.Leader, log.Partition+1)
+	q.Logs, q.Dropped, q.Catalog.Topics, q.Catalog.Configs = p.Dropped, nil, nil, slices.Clone(p.Catalog.Configs)
+	for _, t := range p.Deleted {
+		q.Catalog.Topics = append(q.Catalog.Topics, t.Topic)
+	}
+	q.Catalog.Topics = append(q.Catalog.Topics, p.Catalog.Topics...)
+	for _, t := range slices.Backward(p.Deleted) {
+		resource := metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}
+		q.Catalog.Configs = slices.DeleteFunc(q.Catalog.Configs, func(c metadata.Config) bool { return c.Resource == resource })
+		if t.Config != nil {
+			q.Catalog.Configs = append(q.Catalog.Configs, *t.Config)
 		}
 	}
+	q.Catalog.Topics = topicsOf(p.Dropped, q.Catalog.Topics)
 	return &q
 }
 
-// unknownFactor is the usual replication factor.
+// topicsOf returns the first topic with the name of each log, with enough partitions for them all.
+func topicsOf(logs []Log, known []describe.Topic) (topics []describe.Topic) {
+	for _, log := range logs {
+		isIt := func(t describe.Topic) bool { return t.Name == log.Topic }
+		if !slices.ContainsFunc(topics, isIt) {
+			t := describe.Topic{ID: log.TopicID, Name: log.Topic, Factor: unknownFactor}
+			if i := slices.IndexFunc(known, isIt); i >= 0 {
+				t = known[i]
+			}
+			topics = append(topics, t)
+		}
+		if t := &topics[slices.IndexFunc(topics, isIt)]; int(log.Partition) >= len(t.Leaders) {
+			t.Leaders = make([]describe.Leader, log.Partition+1)
+		}
+	}
+	return topics
+}
+
+// unknownFactor is the usual replication factor. It is for a topic that has got another name.
 const unknownFactor = 3
 
 // Summary is what a list shows of a point.

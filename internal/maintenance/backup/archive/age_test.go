@@ -92,7 +92,7 @@ func BenchmarkAgeOfQuietTopic(b *testing.B) {
 	s := newAgedStore(b, bucket, "p/")
 	s.setLogs("quiet")
 	for n := range *agePoints {
-		s.checked.Passed = s.addPoint(1, 100)
+		s.addPoint(1, 100)
 		if n%week == week-1 {
 			_, err := s.Expire(b.Context(), Keep{All: s.now.Add(-week * time.Minute)}, false)
 			s.must(err)

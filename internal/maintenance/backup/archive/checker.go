@@ -94,19 +94,25 @@ type Findings struct {
 	Lost map[*backup.Log]error
 	// Flaws names the bad objects that cost no records.
 	Flaws []error
+	// Effort measures the survey's work, in names of a listing.
+	Effort int
 
 	unneeded, flawed []string // layers
 }
 
 // Survey reads no packs. It finds nothing if the state with the point's ID expires meanwhile.
 func (k *Checker) Survey(ctx context.Context, p *backup.Point) (*Findings, error) {
-	var damaged, badLists map[string]error
-	k.locked(func() { damaged, badLists = maps.Clone(k.damaged), maps.Clone(k.badLists) })
-	v, err := k.s.survey(ctx, p, nil, damaged)
+	v := k.s.newSurvey(p, nil)
+	var badLists map[string]error
+	k.locked(func() { v.damaged, badLists = maps.Clone(k.damaged), maps.Clone(k.badLists) })
+	sizes, err := k.s.listPacks(ctx)
 	if err != nil {
 		return nil, err
 	}
-	f := &Findings{Lost: map[*backup.Log]error{}, Flaws: v.Flaws, unneeded: v.unneeded, flawed: v.flawed}
+	if err := v.run(ctx, sizes); err != nil {
+		return nil, err
+	}
+	f := &Findings{Lost: map[*backup.Log]error{}, Flaws: v.Flaws, Effort: v.effort(), unneeded: v.unneeded, flawed: v.flawed}
 	for _, h := range v.holes {
 		f.Lost[h.Log] = h.Cause
 	}
@@ -123,6 +129,19 @@ func (k *Checker) Survey(ctx context.Context, p *backup.Point) (*Findings, error
 		return new(Findings), err
 	}
 	return f, nil
+}
+
+// effort weighs requests by their price, and extents by the time to decode them. Those are guesses.
+func (v *survey) effort() int {
+	const namesPerRequest, extentsPerName = 80, 100
+	if v.point.Format != NewestFormat { // each second object may be an index
+		return len(v.sizes) + v.Objects/2*namesPerRequest
+	}
+	n := len(v.sizes)
+	for _, l := range v.point.Layers {
+		n += namesPerRequest + l.Extents/extentsPerName
+	}
+	return n
 }
 
 func (s *Store) hasExpired(ctx context.Context, id string) (bool, error) {

@@ -65,8 +65,12 @@ func (s *Store) Contents(ctx context.Context, p *backup.Point, only func(*backup
 
 // Salvage is like Contents, but the result leaves out what is lost. holes.go says how.
 func (s *Store) Salvage(ctx context.Context, p *backup.Point, only func(*backup.Log) bool) (*Contents, error) {
-	v, err := s.survey(ctx, p, only, nil)
+	sizes, err := s.listPacks(ctx)
 	if err != nil {
+		return nil, err
+	}
+	v := s.newSurvey(p, only)
+	if err := v.run(ctx, sizes); err != nil {
 		return nil, err
 	}
 	return v.Contents, nil
@@ -77,30 +81,37 @@ type survey struct {
 	*Contents
 	sizes   packSizes
 	damaged map[string]error // packs in which an earlier read has found damage
+	needs   func(pack)       // nil, or gets each pack that the logs need
 
 	// These have the names of layers. No log needs the first, and the others have lost an object.
 	unneeded, flawed []string
 }
 
-func (s *Store) survey(ctx context.Context, p *backup.Point, only func(*backup.Log) bool, damaged map[string]error) (_ *survey, err error) {
-	v := &survey{Contents: &Contents{s: s, point: p, faults: map[string]error{}, skips: true}, damaged: damaged}
+func (s *Store) newSurvey(p *backup.Point, only func(*backup.Log) bool) *survey {
+	v := &survey{Contents: &Contents{s: s, point: p, faults: map[string]error{}, skips: true}}
 	for i := range p.Logs {
 		if only == nil || only(&p.Logs[i]) {
 			v.logs = append(v.logs, &p.Logs[i])
 		}
 	}
-	if v.sizes, err = s.listPacks(ctx); err != nil {
-		return nil, err
+	return v
+}
+
+// run needs a listing from after the point.
+func (v *survey) run(ctx context.Context, sizes packSizes) error {
+	v.sizes = sizes
+	if v.point.Format == NewestFormat {
+		return v.readLayers(ctx)
 	}
-	if p.Format == NewestFormat {
-		return v, v.readLayers(ctx)
-	}
-	return v, v.followLinks(ctx)
+	return v.followLinks(ctx)
 }
 
 // notePack returns why a pack can't be read, as far as that is known.
 func (v *survey) notePack(p pack) error {
 	v.Objects++
+	if v.needs != nil {
+		v.needs(p)
+	}
 	if v.oldestPack == "" || p.Name < v.oldestPack {
 		v.oldestPack = p.Name
 	}
@@ -204,12 +215,20 @@ func (s *Store) listPacks(ctx context.Context) (all packSizes, err error) {
 	return all, err
 }
 
+func (all packSizes) find(name string) (size int64, exists bool) {
+	i, exists := slices.BinarySearchFunc(all, sizeEntry(name, 0), byHash)
+	if !exists {
+		return 0, false
+	}
+	return int64(binary.BigEndian.Uint32(all[i][8:])), true
+}
+
 func (s *Store) checkSize(p pack, sizes packSizes) error {
-	i, exists := slices.BinarySearchFunc(sizes, sizeEntry(p.Name, 0), byHash)
+	size, exists := sizes.find(p.Name)
 	if !exists {
 		return s.about(packs, p.Name, objstore.ErrMissing)
 	}
-	return s.about(packs, p.Name, s.compareSize(p, int64(binary.BigEndian.Uint32(sizes[i][8:]))))
+	return s.about(packs, p.Name, s.compareSize(p, size))
 }
 
 func (s *Store) compareSize(p pack, size int64) error {

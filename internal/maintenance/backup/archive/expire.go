@@ -32,7 +32,8 @@ type Keep struct {
 	// Hourly and Daily keep the first point of each hour and day from these times on, unless they
 	// are zero. They need format 2.
 	Hourly, Daily time.Time
-	// Unchecked lets points go although no batch of those that stay has been read.
+	// Unchecked lets points go although no batch of those that stay has been read. In format 2, it
+	// also gives up those whose needs are unknown.
 	Unchecked bool
 }
 
@@ -41,6 +42,8 @@ type Expiry struct {
 	Points, Kept []Listed
 	Objects      int
 	Bytes        int64
+	// Damaged names the hourly and daily points beside which another point stays, with the causes.
+	Damaged []error
 }
 
 // keptHorizons lets a listing find one horizon or origin, even if it misses a new one.
@@ -68,9 +71,13 @@ func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, err
 	if thins := !keep.Hourly.IsZero() || !keep.Daily.IsZero(); thins && !slices.Contains(ids[0], fenceID) {
 		return Expiry{}, ErrFirstFormat
 	}
-	e := &expiring{needs: newNeeds(ctx, s, max(stored, horizonFor(live, keep.All))), dryRun: dryRun}
-	e.Points, e.Kept = keep.divide(listed(ids[0], stored, marked), e.horizon)
-	if err := e.checkKept(keep); err != nil {
+	e := &expiring{needs: newNeeds(ctx, s, max(stored, horizonFor(live, keep.All))), keep: keep, dryRun: dryRun}
+	thinned, err := s.thinned(ctx, stored, ids[0], marked)
+	if err != nil {
+		return Expiry{}, err
+	}
+	e.Points, e.Kept = keep.divide(append(thinned, live...), e.horizon)
+	if err := e.checkKept(stored); err != nil {
 		return Expiry{}, err
 	}
 	if err := e.announce(stored, marked); err != nil {
@@ -85,6 +92,36 @@ func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, err
 		}
 	}
 	return e.Expiry, nil
+}
+
+// thinned returns the points below the horizon. Of its summary, its mark and its state, one may be
+// missing. That may be a loss, so it must not cost the point's records. If an interrupted expiry is
+// the cause, the point still has all its packs, because those are deleted last.
+func (s *Store) thinned(ctx context.Context, horizon serial, summaries, marked []string) ([]Listed, error) {
+	withState, err := s.listAll(ctx, s.path(states, ""))
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	objects := map[string]int{}
+	for _, id := range slices.Concat(summaries, marked, withState[0]) {
+		objects[id]++
+		if objects[id] == 2 {
+			ids = append(ids, id)
+		}
+	}
+	return slices.DeleteFunc(listed(ids, 0, nil), func(l Listed) bool { return l.serial >= horizon }), nil
+}
+
+// samePeriod reports whether a point is kept for the hour or the day of a later one.
+func (k Keep) samePeriod(first, later Listed) bool {
+	within := func(of time.Duration, from time.Time) bool {
+		return !from.IsZero() && !first.Time.Before(from) && first.Time.Truncate(of).Equal(later.Time.Truncate(of))
+	}
+	if !k.Hourly.IsZero() && !later.Time.Before(k.Hourly) {
+		return within(time.Hour, k.Hourly)
+	}
+	return within(24*time.Hour, k.Daily)
 }
 
 // divide returns the points that go, and those that stay.
@@ -119,73 +156,9 @@ func horizonFor(all []Listed, before time.Time) (horizon serial) {
 type expiring struct {
 	Expiry
 	*needs
+	keep   Keep
 	dryRun bool
-}
-
-// checkKept fails if the points that stay are damaged, or if it is unknown what one of them needs.
-// The old points may then be the only good ones.
-func (e *expiring) checkKept(keep Keep) error {
-	id := e.Kept[len(e.Kept)-1].ID
-	_, err := e.s.Summary(e.ctx, id)
-	var newest *State
-	if err == nil {
-		newest, err = e.s.State(e.ctx, id)
-	}
-	if err == nil {
-		err = e.checkNewest(newest, keep)
-	}
-	if err == nil {
-		err = e.mark(points, e.Kept, newest.Format)
-	}
-	if IsLoss(err) {
-		return fmt.Errorf("nothing was removed, because a point that would stay is damaged; put the object back, "+
-			"or complete a new point with highwater backup run --full, and choose a --keep that removes the damaged ones: %w", err)
-	}
-	return err
-}
-
-// checkNewest makes sure that a point stays which is as good as those that go.
-func (e *expiring) checkNewest(newest *State, keep Keep) error {
-	c, err := e.s.Contents(e.ctx, &newest.Point, nil)
-	if err != nil {
-		return err
-	}
-	if i := slices.IndexFunc(newest.Cursors, func(at Cursor) bool { return at.Stopped == StoppedByLoss }); i >= 0 {
-		return fmt.Errorf("the copy of %v in point %s: %w", newest.Logs[i].Name(), newest.ID, ErrDamaged)
-	}
-	recent := e.Kept[slices.IndexFunc(e.Kept, func(l Listed) bool { return l.serial >= e.horizon }):]
-	passedStays := slices.ContainsFunc(recent, func(l Listed) bool { return l.ID == newest.Checked.Passed })
-	if len(e.Points) == 0 || passedStays || keep.Unchecked {
-		return nil
-	}
-	if len(recent) > 1 { // the oldest has the fewest packs of its own
-		if err := e.verifyPoint(recent[0].ID); !IsLoss(err) {
-			return err
-		}
-	}
-	return e.verifyNewPacks(c)
-}
-
-func (e *expiring) verifyPoint(id string) error {
-	p, err := e.s.Point(e.ctx, id)
-	if err != nil {
-		return err
-	}
-	c, err := e.s.Contents(e.ctx, p, nil)
-	if err != nil {
-		return err
-	}
-	return e.verifyNewPacks(c)
-}
-
-// verifyNewPacks passes over the packs from before the points that go. They need those too.
-func (e *expiring) verifyNewPacks(c *Contents) error {
-	r := &reader{Contents: c, ctx: e.ctx, stops: true, ahead: (e.s.parallelism() + 1) / 2, each: func([]Chunk) error { return nil }}
-	r.trusts = func(pack string) bool {
-		base, _ := serialIn(pack)
-		return base < e.Points[0].serial
-	}
-	return r.read(nil)
+	sizes  packSizes
 }
 
 // announce stores the marks and the horizon. They are empty, so that they fit on a full disk.

@@ -77,14 +77,14 @@ func TestTwoExpiriesKeepThinnedPoint(t *testing.T) {
 func TestExpireReadsFewStates(t *testing.T) {
 	s := newTestStore(t, NewestFormat, nil)
 	for range 200 {
-		s.checked.Passed = s.addPoint(1, 10)
+		s.addPoint(1, 10)
 	}
-	n := s.countReads(func() {
+	n := s.countReadsOf(states, func() {
 		_, err := s.Expire(t.Context(), Keep{All: s.now.Add(-100 * time.Minute)}, false)
 		s.must(err)
 	})
-	if summaries := 101; n > summaries+30 {
-		t.Errorf("it has read %d objects", n)
+	if n > 4 {
+		t.Errorf("it has read %d states", n)
 	}
 }
 

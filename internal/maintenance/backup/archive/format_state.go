@@ -30,19 +30,15 @@ type State struct {
 	Skipped []string `json:"Skipped,omitempty"`
 	// Notices has the lacks that name Dropped, until a point has them.
 	Notices []backup.Lack `json:"Notices,omitempty"`
-	// Term is that of the source's pair when the backup last changed to its other cluster.
+	// Term is that of the source's pair at the last start of a run, or at the last switch.
 	Term int64 `json:"Term,omitempty"`
 	// Copies is the highest Log.Copy so far. The Writer sets it.
 	Copies int64 `json:"Copies,omitempty"`
 	// Checked is the last time that a run has read all objects of a point.
-	Checked Checked `json:"Checked,omitzero"`
-}
+	Checked time.Time `json:"Checked,omitzero"`
 
-// Checked describes a full check.
-type Checked struct {
-	Time time.Time `json:"Time"` // of its end
-	// Passed is the ID of the last point in which such a check has found no damage.
-	Passed string `json:"Passed,omitempty"`
+	// Former is not stored. Resume sets it in an empty state, to the one that a full copy replaces.
+	Former *State `json:"-"`
 }
 
 // StoppedByLoss is the Cursor.Stopped of a copy that needs a bad object.

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,10 +49,12 @@ func TestMergeKeepsEachPoint(t *testing.T) {
 }
 
 // countReads counts the reads during a call.
-func (s *testStore) countReads(f func()) (n int) {
+func (s *testStore) countReads(f func()) int { return s.countReadsOf("", f) }
+
+func (s *testStore) countReadsOf(k kind, f func()) (n int) {
 	bucket := s.o.Bucket.(*objstoretest.Faulty)
-	bucket.Decide = func(op, _ string) objstoretest.Fault {
-		if op == "read" {
+	bucket.Decide = func(op, key string) objstoretest.Fault {
+		if op == "read" && strings.HasPrefix(key, s.o.Prefix+string(k)) {
 			n++
 		}
 		return objstoretest.None

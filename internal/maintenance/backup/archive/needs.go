@@ -20,17 +20,19 @@ type needs struct {
 	needed  map[string]bool // the names of states, indexes and packs
 	covered map[string]bool // states from the horizon on whose needs are all known
 	whole   map[string]bool // layers whose packs are all needed
+	// stateless has the IDs whose state is lost.
+	stateless map[string]bool
 }
 
 func newNeeds(ctx context.Context, s *Store, horizon serial) *needs {
-	return &needs{s, ctx, horizon, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	return &needs{s, ctx, horizon, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 }
 
 // mark notes the objects of some states, whose summaries are of a kind. None has a higher format
 // than the given one. It only returns a loss after it has noted the rest.
 func (n *needs) mark(summaries kind, all []Listed, format int) error {
 	if format != NewestFormat {
-		return n.markEach(all, true)
+		return n.markEach(all)
 	}
 	var others []Listed
 	var lost error
@@ -47,7 +49,7 @@ func (n *needs) mark(summaries kind, all []Listed, format int) error {
 			case n.covered[s.Parent]:
 				n.needed[l.ID], n.covered[l.ID] = true, true
 			default:
-				err = n.markEach([]Listed{l}, false)
+				err = n.markEach([]Listed{l})
 				lost = errors.Join(lost, err)
 				return unlessLoss(err)
 			}
@@ -57,15 +59,15 @@ func (n *needs) mark(summaries kind, all []Listed, format int) error {
 	if err := q.Wait(); err != nil {
 		return err
 	}
-	if err := n.markEach(others, false); err != nil {
+	err := n.markEach(others)
+	if unlessLoss(err) != nil {
 		return err
 	}
-	return lost
+	return errors.Join(lost, err)
 }
 
-// markEach reads each state. A lost one only costs its own point, unless all must be there. In
-// format 1, the lost state may be the only sign of other losses.
-func (n *needs) markEach(all []Listed, mustExist bool) error {
+// markEach reads each state.
+func (n *needs) markEach(all []Listed) error {
 	var holes []Hole
 	var lost error
 	w := &walk{s: n.s, ctx: n.ctx, lost: func(h Hole) { holes = append(holes, h) }}
@@ -80,9 +82,8 @@ func (n *needs) markEach(all []Listed, mustExist bool) error {
 		q.Add(func() { state, err = n.s.State(n.ctx, l.ID) }, func() error {
 			n.needed[l.ID] = true
 			switch {
-			case IsLoss(err) && !mustExist:
-				return nil
 			case err != nil:
+				n.stateless[l.ID] = true
 			case state.Format == NewestFormat:
 				err = n.markLayers(state)
 				n.covered[l.ID] = err == nil && l.serial >= n.horizon

@@ -73,6 +73,31 @@ func Clusters(ctx context.Context, o Options) ([]string, error) {
 	return slices.Sorted(maps.Keys(found)), nil
 }
 
+// Succeeded returns the one of some clusters whose newest point is from its successor, or "".
+func Succeeded(ctx context.Context, o Options, clusters []string, successor string) (string, error) {
+	for _, cluster := range clusters {
+		s := Open(o, cluster)
+		all, err := s.Points(ctx)
+		if err != nil {
+			return "", err
+		}
+		for _, l := range slices.Backward(all) {
+			newest, err := s.Summary(ctx, l.ID)
+			if IsLoss(err) {
+				continue
+			}
+			if err == nil && newest.Cluster == successor {
+				return cluster, nil
+			}
+			if err != nil && !errors.Is(err, ErrKey) { // another cluster may have another key
+				return "", err
+			}
+			break
+		}
+	}
+	return "", nil
+}
+
 // Points returns the points that have not expired, with the oldest first.
 func (s *Store) Points(ctx context.Context) ([]Listed, error) {
 	names, err := s.listAll(ctx, s.path(points, ""), s.path(horizons, ""))
@@ -102,8 +127,12 @@ func listed(ids []string, horizon serial, marked []string) (all []Listed) {
 			all = append(all, l)
 		}
 	}
-	slices.SortFunc(all, func(a, b Listed) int { return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(all, bySerial)
 	return all
+}
+
+func bySerial(a, b Listed) int {
+	return cmp.Or(cmp.Compare(a.serial, b.serial), cmp.Compare(a.ID, b.ID))
 }
 
 // At returns the last point at or before a time. For the zero time it returns the newest.

@@ -34,8 +34,7 @@ type testStore struct {
 	logs    []backup.Log
 	chains  []*Chain
 	batches map[string][][]byte // by topic and offset; nil keeps none
-	checked Checked
-	epoch   kafka.LeaderEpoch // of its batches
+	epoch   kafka.LeaderEpoch   // of its batches
 }
 
 func eachFormat(t *testing.T, test func(*testing.T, *testStore)) {
@@ -54,9 +53,13 @@ func newTestStore(t testing.TB, format int, key []byte) *testStore {
 	s.setLogs("a", "b")
 	s.w, s.checker = s.NewWriter(t.Context(), "01"), s.NewChecker()
 	s.w.PackBytes, s.w.NewFormat = 4*blockBytes, format
+	s.resume()
+	return s
+}
+
+func (s *testStore) resume() {
 	_, err := s.w.Resume(slog.Default())
 	s.must(err)
-	return s
 }
 
 // setLogs begins new copies.
@@ -110,7 +113,7 @@ func (s *testStore) commitWith(settings backup.Settings) string {
 		s.logs[i].Last, s.logs[i].Copy, s.logs[i].Earlier = c.Last, c.Copy, c.Earlier
 	}
 	s.now = s.now.Add(time.Minute)
-	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now}, Settings: settings, Logs: s.logs}, Cursors: make([]Cursor, len(s.logs)), Checked: s.checked}
+	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now}, Settings: settings, Logs: s.logs}, Cursors: make([]Cursor, len(s.logs))}
 	s.must(s.w.CommitPoint(state))
 	for merged := true; merged; {
 		var err error

@@ -121,6 +121,7 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 }
 
 func (w *Writer) adoptNewest(all []Listed, log backup.Logger) (*State, error) {
+	var former *State
 	for _, l := range slices.Backward(all) {
 		w.issued = max(w.issued, l.serial)
 		state, err := w.s.State(w.ctx, l.ID)
@@ -132,15 +133,17 @@ func (w *Writer) adoptNewest(all []Listed, log backup.Logger) (*State, error) {
 		case w.format == NewestFormat && state.Format != NewestFormat:
 			log.Info("copying everything again, because the store has been upgraded")
 			w.base = l.serial
-			return &State{Point: backup.Point{Summary: backup.Summary{Cluster: state.Cluster}}, Term: state.Term}, nil
+			return &State{Former: state}, nil
 		case state.Origin >= w.origin:
 			w.format, w.origin, w.base, w.parent = max(w.format, state.Format), state.Origin, l.serial, l.ID
 			w.layers, w.copies = slices.Clone(state.Layers), state.Copies
 			state.Renewals = slices.DeleteFunc(state.Renewals, func(r Renewal) bool { return r.Stopped == droppedRenewal })
 			return state, nil
+		default:
+			former = cmp.Or(former, state)
 		}
 	}
-	return new(State), nil
+	return &State{Former: former}, nil
 }
 
 // BeginFull follows Resume if the run drops that state. After its first point, all other runs drop

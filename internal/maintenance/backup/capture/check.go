@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 )
@@ -14,24 +15,28 @@ import (
 // After the loss of an object, no later point could be restored. So a run checks in three ways:
 //
 //  1. Before each point, it probes a few of the objects that it builds on.
-//  2. At its start and once a day, it surveys whether all of them exist.
+//  2. It surveys whether all of them exist: at its start, and then as often as that is cheap.
 //  3. It reads them all slowly. scrub.go does that.
 //
 // Any suspicion makes the next point wait for a new survey. Its findings stop the copies that have
 // lost something. Until new ones replace them, the points name those partitions as behind.
 
-const surveyEvery = 24 * time.Hour
+// The pause between two surveys grows with their effort, so that they cost a few requests a minute.
+const (
+	pausePerEffort     = 50 * time.Millisecond
+	longestSurveyPause = 24 * time.Hour
+)
 
 // checks has the state of a run's checks.
 type checks struct {
 	checker  *archive.Checker
 	survey   *survey // nil unless one has begun
-	surveyed time.Time
+	surveyAt time.Time
 	suspects bool            // no point may follow before a survey has succeeded
 	reported map[string]bool // the errors of bad objects
 
 	scrub    *scrub // nil unless one has begun
-	scrubbed archive.Checked
+	scrubbed time.Time
 	scrubAt  time.Time // after a failure
 }
 
@@ -62,14 +67,14 @@ func (v *survey) losses() func(*archive.Chain) error {
 
 // beginSurvey checks the copies as they are now, if that is due.
 func (r *runner) beginSurvey() error {
-	if r.survey != nil || r.rt.Now().Sub(r.surveyed) < surveyEvery {
+	if r.survey != nil || r.rt.Now().Before(r.surveyAt) {
 		return nil
 	}
 	state := r.state()
 	if err := r.writer.Locate(&state.Point); err != nil {
 		return err
 	}
-	r.surveyed, state.ID = r.rt.Now(), r.writer.Parent()
+	state.ID = r.writer.Parent()
 	for _, renewal := range state.Renewals {
 		state.Logs = append(state.Logs, renewal.Log)
 	}
@@ -127,11 +132,12 @@ func (r *runner) finishSurvey() error {
 	switch {
 	case err == nil:
 		r.suspects = false
+		r.surveyAt = r.rt.Now().Add(min(duration.Of(int64(v.findings.Effort), pausePerEffort), longestSurveyPause))
 	case r.suspects || r.ctx.Err() != nil:
 		return err
 	default:
 		r.o.Log.Warn("could not check the older objects", "error", err)
-		r.surveyed = r.surveyed.Add(time.Hour - surveyEvery)
+		r.surveyAt = r.rt.Now().Add(time.Hour)
 	}
 	return nil
 }
@@ -175,7 +181,7 @@ func (r *runner) cancelSurvey() {
 	if r.survey != nil {
 		r.survey.stop()
 	}
-	r.survey, r.surveyed = nil, time.Time{}
+	r.survey, r.surveyAt = nil, time.Time{}
 }
 
 func (r *runner) cancelChecks() {

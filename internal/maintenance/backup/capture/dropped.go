@@ -3,10 +3,13 @@ package capture
 import (
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 // No copied record leaves the backup in silence:
@@ -37,28 +40,50 @@ func (p *partition) drop(kind backup.LackKind) {
 }
 
 // noteDeleted drops the copies of those partitions that the source no longer has.
-func (r *runner) noteDeleted(before []*partition) {
+func (r *runner) noteDeleted(wasChosen []describe.Topic, before []*partition) {
 	exists := map[kafka.TopicID]bool{}
 	for _, t := range r.topics {
 		exists[t.ID] = true
+	}
+	isDeleted := func(id kafka.TopicID, name string) bool {
+		return !exists[id] && r.wants(name) && !kafka.IsInternalTopic(name)
+	}
+	for _, t := range wasChosen {
+		if isDeleted(t.ID, t.Name) {
+			r.deleted = append(r.deleted, backup.DeletedTopic{Topic: t, Config: r.configs[t.Name]})
+			delete(r.configs, t.Name)
+		}
 	}
 	for _, p := range before {
 		if r.byID[p.id] != nil {
 			continue
 		}
-		if !exists[p.id.TopicID] && r.wants(p.topic) && !kafka.IsInternalTopic(p.topic) {
+		if isDeleted(p.id.TopicID, p.topic) {
 			p.drop(backup.Deleted)
 		}
 		r.departed = append(r.departed, p)
 	}
 }
 
+// noteConfigs keeps the topics' configs, because the source no longer shows those of a deleted one.
+func (r *runner) noteConfigs(c *describe.Catalog) {
+	for _, config := range c.Configs {
+		if config.Resource.Type == metadata.ResourceTopic {
+			r.configs[config.Resource.Name] = &config
+		}
+	}
+}
+
 // describeDropped adds to a state what has been dropped or skipped since the last point.
 func (r *runner) describeDropped(s *archive.State) {
-	s.Dropped, s.Skipped = slices.Clone(r.dropped), slices.Clone(r.skipped)
+	s.Dropped, s.Deleted, s.Skipped = slices.Clone(r.dropped), slices.Clone(r.deleted), slices.Clone(r.skipped)
 	names := map[backup.LackKind][]string{}
 	for _, lack := range r.notices {
-		names[lack.Kind] = slices.Clone(lack.Names)
+		if strings.HasSuffix(lack.Text, restoreEarlier) {
+			s.Notices = append(s.Notices, lack)
+		} else {
+			names[lack.Kind] = slices.Clone(lack.Names)
+		}
 	}
 	for _, p := range slices.Concat(r.departed, r.partitions) {
 		for _, d := range p.dropped {
@@ -73,5 +98,7 @@ func (r *runner) describeDropped(s *archive.State) {
 			s.Skipped = append(s.Skipped, p.describeSkipped())
 		}
 	}
-	s.Notices = addLack(addLack(nil, backup.Forked, forkedLogs, names[backup.Forked]), backup.Deleted, deletedLogs, names[backup.Deleted])
+	for _, kind := range []backup.LackKind{backup.Forked, backup.Deleted} {
+		s.Notices = addLack(s.Notices, kind, droppedTexts[kind]+restoreDropped, names[kind])
+	}
 }

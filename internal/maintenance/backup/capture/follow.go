@@ -137,7 +137,7 @@ func (r *runner) reach(goals map[*partition]position, a *attempt) error {
 		}
 		r.giveUpHopeless(some)
 		r.giveUpStalled(some, &stall)
-		if stall.since.Sub(saved) >= r.o.Interval {
+		if stall.since.Sub(saved) >= r.o.Interval && (a == nil || !a.onlyProves) {
 			if err := r.saveProgress(); err != nil {
 				return err
 			}

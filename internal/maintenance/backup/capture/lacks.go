@@ -15,9 +15,10 @@ const (
 	partitionsBehind = "These partitions have an older state, or only a part of one (%s). Their transactions may be torn, and groups may be ahead of their output there."
 	expiredRecords   = "The source has deleted these records before they were copied."
 	deletedTopics    = "These topics were deleted while the point was being completed, so their configs are missing."
-	forkedLogs       = "The source has lost or replaced records of these partitions. " + restoreDropped
-	deletedLogs      = "The source has deleted these partitions or their records, and perhaps later ones that were not copied. " + restoreDropped
+	forkedLogs       = "The source has lost or replaced records of these partitions. "
+	deletedLogs      = "The source has deleted these partitions or their records, and perhaps later ones that were not copied. "
 	restoreDropped   = "This is the last point with the offsets that were copied. Restore them with --topic and --dropped."
+	restoreEarlier   = "Only earlier points have the offsets that were copied."
 	unreadableTopics = "These topics are missing. The login needs Read on them."
 	omittedTopics    = "These topics are left out by the choice of topics. Transactions that also wrote to them lack those records."
 	noDecisions      = "Transactions may be torn, because the backup can't read __transaction_state. The login needs Read on that topic."
@@ -25,6 +26,9 @@ const (
 	silentBrokers    = "These brokers didn't answer. If they had just taken over partitions, the last records may be missing, and the last transactions may be torn."
 	unsureClocks     = "The last transactions may be torn or out of order, because their times don't show their order. Synchronize the clocks of the source's brokers."
 )
+
+// droppedTexts begins the text of a lack that names dropped copies.
+var droppedTexts = map[backup.LackKind]string{backup.Forked: forkedLogs, backup.Deleted: deletedLogs}
 
 func addLack(to []backup.Lack, kind backup.LackKind, text string, names []string) []backup.Lack {
 	if names == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
@@ -25,6 +26,9 @@ var errOtherCluster = errors.New("give each cluster a store of its own")
 func (r *runner) chooseStore(clusters []string) (string, error) {
 	if clusters == nil || slices.Contains(clusters, r.cluster) {
 		return r.cluster, nil
+	}
+	if name, err := archive.Succeeded(r.ctx, r.o.Store, clusters, r.cluster); name != "" || err != nil {
+		return name, err
 	}
 	state, err := r.pairState(&r.view)
 	switch {
@@ -56,6 +60,14 @@ func (r *runner) followSwitch(v *view) error {
 		p.forgetProofs()
 	}
 	return nil
+}
+
+// noteTerm learns the term of a source that was promoted before the backup has first seen it. A
+// source that doesn't tell it is backed up all the same.
+func (r *runner) noteTerm() {
+	if state, err := r.pairState(&r.view); err == nil && state.Role == pair.Primary {
+		r.term = max(r.term, state.Term)
+	}
 }
 
 // succeeds refuses an old primary that doesn't know of its replacement, by its term.

@@ -45,6 +45,7 @@ type attempt struct {
 	flawed                         bool // another attempt may have fewer lacks
 	polled                         bool // the offsets were asked for
 	needsPause                     bool
+	onlyProves                     bool // its copies won't be stored
 }
 
 func anyPartition(*partition) bool     { return true }
@@ -319,7 +320,7 @@ func (r *runner) commit(state *archive.State) error {
 		return err
 	}
 	r.o.Full, r.hasPoint = false, true
-	r.skipped, r.dropped, r.notices, r.departed = nil, nil, nil, nil
+	r.skipped, r.dropped, r.deleted, r.notices, r.departed = nil, nil, nil, nil, nil
 	r.stored = state
 	for _, p := range r.partitions {
 		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}

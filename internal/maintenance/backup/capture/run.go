@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
@@ -80,8 +81,9 @@ type runner struct {
 	chosen     []describe.Topic // sorted by name
 	partitions []*partition     // in their order
 	byID       map[kafka.TopicIDPartition]*partition
-	closed     bool      // an attempt has noted its ends, and takes no new topics
-	described  time.Time // when the configs were read
+	closed     bool                        // an attempt has noted its ends, and takes no new topics
+	described  time.Time                   // when the configs were read
+	configs    map[string]*metadata.Config // the last that were read of each chosen topic
 	rounds     int64
 
 	// These are as in archive.State.
@@ -89,6 +91,7 @@ type runner struct {
 	transactional   bool
 	skipped         []string
 	dropped         []backup.Log
+	deleted         []backup.DeletedTopic
 	notices         []backup.Lack
 
 	departed []*partition // since the last point
@@ -190,6 +193,7 @@ func open(ctx context.Context, o Options) (*runner, error) {
 	o.Interval, o.Patience = cmp.Or(o.Interval, time.Minute), cmp.Or(o.Patience, 15*time.Second)
 	r := &runner{o: o, ctx: ctx, source: source{net: o.Network, rt: o.Store.Runtime, bootstrap: o.Bootstrap}, unheard: map[string]bool{}}
 	r.o.Parallelism, r.connections = cmp.Or(o.Parallelism, DefaultParallelism), map[string]int64{}
+	r.configs = map[string]*metadata.Config{}
 	if err := r.refresh(); err != nil {
 		return nil, err
 	}

@@ -149,6 +149,34 @@ func TestPointAfterEmptiedBucketIsWhole(t *testing.T) {
 	})
 }
 
+// The pack is not the oldest, so no probe meets it.
+func TestLostPackIsSoonFound(t *testing.T) {
+	f, ctx, lost := newFixture(t), t.Context(), 0
+	f.Lost = func(objects int) { lost += objects }
+	clock := &skippingRuntime{Runtime: f.Store.Runtime}
+	f.Store.Runtime = clock
+	f.run(func(n int, _ *backup.Summary) bool {
+		if n == 2 {
+			var keys []string
+			must.Succeed(t, f.Store.Bucket.List(ctx, "packs/", func(o objstore.Object) { keys = append(keys, o.Key) }))
+			must.Succeed(t, f.Store.Bucket.Delete(ctx, slices.Max(keys)))
+		}
+		clock.ahead.Add(int64(time.Minute))
+		return n == 3
+	})
+	if lost != 1 {
+		t.Errorf("a minute later, it has found %d lost objects", lost)
+	}
+}
+
+// skippingRuntime has a clock that is ahead.
+type skippingRuntime struct {
+	backup.Runtime
+	ahead atomic.Int64
+}
+
+func (r *skippingRuntime) Now() time.Time { return r.Runtime.Now().Add(time.Duration(r.ahead.Load())) }
+
 // The point that has the new copies can't be stored, so the run goes back to the damaged ones. Its
 // next survey takes longer than a point usually waits.
 func TestKnownLossOutlastsAFailedPoint(t *testing.T) {

@@ -22,7 +22,7 @@ type scrub struct {
 func (r *runner) beginScrub(s *archive.State) {
 	now, every := r.rt.Now(), r.o.CheckEvery
 	isPoint := !s.Began.IsZero()
-	if !isPoint || every == 0 || r.scrub != nil || now.Sub(r.scrubbed.Time) < every || now.Before(r.scrubAt) {
+	if !isPoint || every == 0 || r.scrub != nil || now.Sub(r.scrubbed) < every || now.Before(r.scrubAt) {
 		return
 	}
 	k, point, checker, rt := &scrub{point: s.ID}, s.Point, r.checker, r.rt
@@ -56,19 +56,15 @@ func (r *runner) finishScrub() error {
 		return r.ctx.Err()
 	}
 	r.o.Log.Info("read all objects of a point through", "point", k.point, "intact", k.intact)
-	checked := archive.Checked{Time: r.rt.Now().UTC(), Passed: r.scrubbed.Passed}
-	if k.intact {
-		checked.Passed = k.point
-	}
-	r.noteScrubbed(checked)
+	r.noteScrubbed(r.rt.Now().UTC())
 	return nil
 }
 
-func (r *runner) noteScrubbed(c archive.Checked) {
-	if c.Time.After(r.scrubbed.Time) {
-		r.scrubbed = c
+func (r *runner) noteScrubbed(at time.Time) {
+	if at.After(r.scrubbed) {
+		r.scrubbed = at
 	}
-	if r.o.Checked != nil && !r.scrubbed.Time.IsZero() {
-		r.o.Checked(r.scrubbed.Time)
+	if r.o.Checked != nil && !r.scrubbed.IsZero() {
+		r.o.Checked(r.scrubbed)
 	}
 }

@@ -19,18 +19,38 @@ func (r *runner) resume() (*archive.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.lastCluster, r.term = cmp.Or(state.Cluster, r.store.Cluster()), state.Term
 	if r.o.Full {
-		state = new(archive.State)
+		state = &archive.State{Former: cmp.Or(state.Former, state)}
 		r.writer.BeginFull()
 	}
-	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
+	known := cmp.Or(state.Former, state)
+	r.lastCluster, r.term = cmp.Or(known.Cluster, r.store.Cluster()), max(r.term, known.Term)
+	if state.Former != nil {
+		if state.Notices, err = r.compareFormer(state.Former); err != nil {
+			return nil, err
+		}
+		state.Former = nil
+	}
+	if err := r.adopt(state); err != nil {
 		return nil, err
 	}
-	r.dropped, r.notices, r.departed = nil, state.Notices, nil
-	if state.Notices != nil { // otherwise a point has named them
-		r.dropped = state.Dropped
+	r.noteTerm()
+	r.cancelSurvey()
+	r.suspects = r.suspects || len(r.reported) > 0 // this state may be from before those findings
+	r.noteScrubbed(state.Checked)
+	return state, r.checkChoice()
+}
+
+// adopt makes the copies those of a state, and then reads the source's metadata.
+func (r *runner) adopt(state *archive.State) error {
+	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
+		return err
 	}
+	r.dropped, r.deleted, r.notices, r.departed = nil, nil, state.Notices, nil
+	if state.Notices != nil { // otherwise a point has named them
+		r.dropped, r.deleted = state.Dropped, state.Deleted
+	}
+	r.noteConfigs(&state.Catalog)
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
 	r.lastOffset, r.chosen, r.hasPoint = state.MetadataOffset, state.Catalog.Topics, state.FollowsPoint || !state.Began.IsZero()
@@ -43,13 +63,7 @@ func (r *runner) resume() (*archive.State, error) {
 			p.next = resumeCopy(renewal.Log, renewal.Cursor)
 		}
 	}
-	if err := r.refresh(); err != nil {
-		return nil, err
-	}
-	r.cancelSurvey()
-	r.suspects = r.suspects || len(r.reported) > 0 // this state may be from before those findings
-	r.noteScrubbed(state.Checked)
-	return state, r.checkChoice()
+	return r.refresh()
 }
 
 func idOf(l *backup.Log) kafka.TopicIDPartition {
@@ -112,14 +126,14 @@ func (r *runner) refresh() error {
 	for _, b := range v.silent {
 		r.unheard[fmt.Sprintf("broker %d at %s", b.ID, b.Address)] = true
 	}
-	known, before := r.byID, r.partitions
+	known, before, wasChosen := r.byID, r.partitions, r.chosen
 	r.chosen, r.partitions, r.byID = nil, nil, make(map[kafka.TopicIDPartition]*partition, len(known))
 	for _, t := range v.topics {
 		if r.takes(t.Name, known[kafka.TopicIDPartition{TopicID: t.ID}] != nil) {
 			r.choose(t, known)
 		}
 	}
-	r.noteDeleted(before)
+	r.noteDeleted(wasChosen, before)
 	for _, b := range v.brokers {
 		r.noteConnections(b.ID, b.Address)
 	}
@@ -171,6 +185,7 @@ func (r *runner) checkHistory(v *view) error {
 	shared := slices.ContainsFunc(v.topics, func(t describe.Topic) bool { return r.byID[kafka.TopicIDPartition{TopicID: t.ID}] != nil })
 	hadInternal := slices.ContainsFunc(r.partitions, func(p *partition) bool { return kafka.IsInternalTopic(p.topic) })
 	switch {
+	case r.o.Full:
 	case len(r.partitions) > 0 && !shared && (wentBack || hadInternal):
 		return fmt.Errorf("cluster %s shows none of the topics of its last point, so it may be a new cluster with the same ID: %w, "+
 			"or use --full if it is the same", v.cluster, errOtherCluster)
@@ -195,6 +210,7 @@ func (r *runner) readSettings() (*backup.Settings, []backup.Lack, error) {
 		return nil, nil, err
 	}
 	r.described = r.rt.Now()
+	r.noteConfigs(&s.Catalog)
 	policies := settings.Policies(s)
 	for _, p := range r.partitions {
 		p.setPolicy(policies[p.topic])

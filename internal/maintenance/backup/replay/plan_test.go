@@ -202,6 +202,16 @@ func TestResume(t *testing.T) {
 	}
 }
 
+func TestResumeRefusesEmptyTopic(t *testing.T) {
+	f := newFixture(t)
+	must.Succeed(t, f.run(f.plan()))
+	f.write(0, "a")
+	f.resume = true
+	if _, err := f.tryPlan(); !errors.Is(err, ErrNotResumable) {
+		t.Error(err)
+	}
+}
+
 // chunkList gives one chunk after another.
 type chunkList []archive.Chunk
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,7 +27,7 @@ var errAllCompared = errors.New("the rest needn't be read")
 
 // findEnds sets ends and Present, if the topic is the beginning of this restore.
 func (p *Plan) findEnds(ctx context.Context) error {
-	lasts := make([]*record.Record, p.Partitions)
+	lasts := make([][]byte, p.Partitions)
 	p.ends = make([]kafka.Offset, p.Partitions)
 	err := p.target.retry(ctx, func() error {
 		topic, err := p.describeCreated()
@@ -50,11 +51,14 @@ func (p *Plan) findEnds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if slices.Max(p.ends) == 0 {
+		return fmt.Errorf("%w: it has no records, so it may be an application's; if the restore has created it, delete it", ErrNotResumable)
+	}
 	return p.compareLasts(ctx, lasts)
 }
 
-// readLast returns the end of a partition, and the record before it, or nil if the end is 0.
-func (p *Plan) readLast(leader string, partition int32) (kafka.Offset, *record.Record, error) {
+// readLast returns the end of a partition, and the content of the record before it, if any.
+func (p *Plan) readLast(leader string, partition int32) (kafka.Offset, []byte, error) {
 	name, list := kafka.TopicPartition{Topic: p.o.As, Partition: partition}, kmsg.NewPtrListOffsetsRequest()
 	list.ReplicaID = -1
 	describe.AskOffset(list, name, kafka.NoLeaderEpoch, describe.Latest)
@@ -76,14 +80,23 @@ func (p *Plan) readLast(leader string, partition int32) (kafka.Offset, *record.R
 	if b, _, _ := record.Next(result.RecordBatches); b != nil {
 		for r, err := range b.All() {
 			if err == nil && r.Offset == end.Offset-1 {
-				return end.Offset, &record.Record{Timestamp: r.Timestamp, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}, nil
+				return end.Offset, contentOf(r), nil
 			}
 		}
 	}
 	return 0, nil, fmt.Errorf("%w: its last record can't be read", ErrNotResumable)
 }
 
-func (p *Plan) compareLasts(ctx context.Context, lasts []*record.Record) error {
+// contentOf returns a record's time, key, value and headers in a form that can be compared.
+func contentOf(r *record.Record) []byte {
+	builder, first := record.NewBuilder(record.DefaultBatchOptions(0)), *r
+	first.Offset = 0
+	builder.AppendRecord(&first)
+	b, _ := builder.Build() // the record has fitted into a batch before
+	return b
+}
+
+func (p *Plan) compareLasts(ctx context.Context, lasts [][]byte) error {
 	seen, left := make([]kafka.Offset, p.Partitions), 0
 	for _, end := range p.ends {
 		p.Present, left = p.Present+end, left+int(min(end, 1))
@@ -97,7 +110,7 @@ func (p *Plan) compareLasts(ctx context.Context, lasts []*record.Record) error {
 					return nil
 				}
 				left--
-				if last := lasts[n]; r.Timestamp != last.Timestamp || !bytes.Equal(r.Key, last.Key) || !bytes.Equal(r.Value, last.Value) {
+				if !bytes.Equal(contentOf(r), lasts[n]) {
 					return fmt.Errorf("%w: %s-%d ends with another record", ErrNotResumable, p.o.As, n)
 				}
 				return nil
