@@ -1,5 +1,5 @@
 # The full image: docker build -t highwater-full .
-# docs/containers.md describes it, and packaging/image_full.go lists its files.
+# docs/start/containers.md describes it, and packaging/image_full.go lists its files.
 FROM --platform=$BUILDPLATFORM golang:1.26-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -1,4 +1,4 @@
-# make help lists the targets. docs/development.md explains the tiers.
+# make help lists the targets. docs/contributors/development.md explains the tiers.
 SHELL := bash
 
 campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
@@ -45,7 +45,7 @@ console-scale: build ## how long the console's pages take in a large cluster
 formats: ## golden values for new stored types and fields; RELEASE=VERSION writes those of a release
 	go test $$(grep -rl --include=formats_test.go pin.Check ./internal ./test | xargs -n1 dirname) -run '^TestFormats$$' -write-formats $(or $(RELEASE),unreleased)
 
-docs: ## docs/config.md, from the tables in internal/config
+docs: ## docs/reference/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite
 
 ## Tiers of tests:

@@ -1,5 +1,5 @@
 # A cluster of three nodes on one machine: docker compose -f deploy/compose.yaml up
-# Build the image first (docs/containers.md). Programs on this machine connect to 127.0.0.1:19092,
+# Build the image first (docs/start/containers.md). Programs on this machine connect to 127.0.0.1:19092,
 # 29092 or 39092. Containers in the same network connect to kafka-1:9092, kafka-2 or kafka-3.
 # There is neither TLS nor a login, so the ports are published only on 127.0.0.1.
 

@@ -1,4 +1,4 @@
-# Runs each tier of docs/development.md on a machine of its own.
+# Runs each tier of docs/contributors/development.md on a machine of its own.
 name: test
 
 on:

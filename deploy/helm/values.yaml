@@ -1,4 +1,4 @@
-# docs/operations/kubernetes.md explains these values, and values.schema.json checks them.
+# docs/operations/kubernetes/install.md explains these values, and values.schema.json checks them.
 
 image:
   # Required: where you have pushed the image. Both the full and the minimal one work.
@@ -40,7 +40,7 @@ tieredStorage:
 
 backup:
   # s3://BUCKET/PREFIX runs highwater backup beside the nodes. This is a preview.
-  # docs/operations/backup-service.md explains these values.
+  # docs/operations/backup/service.md explains these values.
   store: ""
   region: ""
   endpoint: "" # a URL, unless the bucket is on AWS

@@ -309,7 +309,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		}
 		c.fail(p, q, err)
 		if out.DamageEnd > 0 {
-			q.LastStableOffset = out.DamageEnd // see docs/internals/protocol-additions.md
+			q.LastStableOffset = out.DamageEnd // see docs/contributors/internals/protocol-additions.md
 		} else if q.ErrorCode == kerr.OffsetMovedToTieredStorage.Code {
 			q.HighWatermark, q.LogStartOffset = out.HighWatermark, out.LogStart
 		}

@@ -1,6 +1,7 @@
 package api
 
-// The questions about lag that ListGroups carries; see docs/internals/protocol-additions.md.
+// The questions about lag that ListGroups carries; see
+// docs/contributors/internals/protocol-additions.md.
 
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"

@@ -49,8 +49,8 @@ func TestLinks(t *testing.T) {
 			}
 		}
 	}
-	for name := range all {
-		if strings.HasPrefix(name, "docs/") && !linked[name] {
+	for name, text := range all {
+		if strings.HasPrefix(name, "docs/") && !linked[name] && !isPointer(text) {
 			t.Errorf("no page links to %s", name)
 		}
 	}

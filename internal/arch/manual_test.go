@@ -32,7 +32,7 @@ func TestRunbooks(t *testing.T) {
 		}
 	}
 	for name, text := range all {
-		if path.Dir(name) != "docs/runbooks" {
+		if path.Dir(name) != "docs/runbooks" || path.Base(name) == "README.md" {
 			continue
 		}
 		if !linked[name] {
@@ -41,28 +41,25 @@ func TestRunbooks(t *testing.T) {
 		if got := anchors(subheading.ReplaceAllString(text, "")); len(got) == 0 || !slices.Equal(got[1:], parts) {
 			t.Errorf("%s has the headings %q; want a title and %q", name, got, parts)
 		}
-		if !strings.Contains(all["docs/operations/troubleshooting.md"], "runbooks/"+path.Base(name)) {
+		if !strings.Contains(all["docs/fix/troubleshooting.md"], "runbooks/"+path.Base(name)) {
 			t.Errorf("troubleshooting.md doesn't link to %s", name)
 		}
 	}
 }
 
-// withoutOutput has the patterns of the pages among the guides and runbooks that show no output.
-var withoutOutput = []string{
-	// Overviews and references have no main command.
-	"failures.md", "authentication-reference.md", "metrics.md", "metrics-absent.md", "strimzi-oauth.md",
+// isGuide reports whether a page describes a task of an operator.
+func isGuide(t *testing.T, name string) bool {
+	part := strings.Split(strings.TrimPrefix(name, "docs/"), "/")[0]
+	isTask := slices.Contains([]string{"operations", "fix", "runbooks"}, part) && path.Ext(name) == ".md"
+	overviews := []string{"README.md", "console.md", "run.md"}
+	return isTask && !slices.Contains(overviews, path.Base(name)) && !isPointer(read(t, name))
 }
 
 // TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package
 // test/manual compares such output with the real one.
 func TestGuidesShowOutput(t *testing.T) {
 	for _, f := range files(t) {
-		isGuide := path.Dir(f) == "docs/operations" || path.Dir(f) == "docs/runbooks"
-		exempt := slices.ContainsFunc(withoutOutput, func(pattern string) bool {
-			matches, _ := path.Match(pattern, path.Base(f))
-			return matches
-		})
-		if isGuide && path.Ext(f) == ".md" && !exempt && !showsOutput(read(t, f)) {
+		if isGuide(t, f) && !showsOutput(read(t, f)) {
 			t.Errorf("%s has no console block with output; see test/manual/doc.go, or move it to docs/reference", f)
 		}
 	}
@@ -92,10 +89,10 @@ func showsOutput(page string) bool {
 func TestNoCommitNames(t *testing.T) {
 	hash := regexp.MustCompile(`\b([0-9a-f]{7,12}|[0-9a-f]{40})\b`)
 	for name, text := range pages(t) {
-		if name == "docs/releasing.md" {
+		if name == "docs/contributors/releasing.md" {
 			continue
 		}
-		if path.Dir(name) != "docs/format" { // the blocks of code there are hex dumps
+		if path.Dir(name) != "docs/contributors/format" { // the blocks of code there are hex dumps
 			text = read(t, name)
 		}
 		for _, word := range hash.FindAllString(text, -1) {
@@ -106,12 +103,53 @@ func TestNoCommitNames(t *testing.T) {
 	}
 }
 
-// TestPublishedAnchors keeps headings that links outside of this tree lead to.
-func TestPublishedAnchors(t *testing.T) {
-	const page = "docs/operations/tiered-storage.md"
-	for _, anchor := range []string{"stop", "start-a-copy-of-a-cluster"} {
-		if !slices.Contains(anchors(read(t, page)), anchor) {
-			t.Errorf("%s must keep the heading #%s", page, anchor)
+// isPointer reports whether a page only says where its text has moved.
+func isPointer(text string) bool { return strings.Contains(text, "\nThis page has moved to [") }
+
+// TestPublishedPages keeps the pages and headings that released messages, files and alerts name.
+func TestPublishedPages(t *testing.T) {
+	const runbooks = "backup broker-lagging certificate-expiring compaction-failing consumer-lag disk-full disk-slow file-descriptors " +
+		"log-offline logins-failing mirror-behind mirror-gap node-down node-unreliable overloaded partitions-offline quorum-lost " +
+		"records-damaged remote-storage standby transaction-open unclean-election"
+	published := strings.Fields("config containers reference/kafka-settings reference/migration-settings reference/standby " +
+		"operations/backup-service operations/kubernetes operations/kubernetes-security operations/quorum-loss " +
+		"operations/replace-certificate operations/unclean-election operations/tiered-storage#stop " +
+		"operations/tiered-storage#start-a-copy-of-a-cluster")
+	for _, name := range strings.Fields(runbooks) {
+		published = append(published, "runbooks/"+name)
+	}
+	all := pages(t)
+	for _, link := range published {
+		name, anchor, _ := strings.Cut(link, "#")
+		if text := all["docs/"+name+".md"]; text == "" || anchor != "" && !slices.Contains(anchors(text), anchor) {
+			t.Errorf("docs must keep %s, or a pointer there", link)
+		}
+	}
+}
+
+// isForUsers reports whether a page belongs to the manual's seven parts.
+func isForUsers(name, text string) bool {
+	isInPart := strings.HasPrefix(name, "docs/") && path.Dir(name) != "docs" && !strings.HasPrefix(name, "docs/contributors/")
+	return isInPart && !isPointer(text)
+}
+
+// TestOpeningPages tests that each folder's README.md lists its pages by their titles. The site's
+// navigation is made from those lists.
+func TestOpeningPages(t *testing.T) {
+	all := pages(t)
+	for name, text := range all {
+		if !isForUsers(name, text) {
+			continue
+		}
+		folder, link := path.Dir(name), path.Base(name)
+		switch {
+		case name == "docs/runbooks/README.md":
+			folder, link = "docs/fix", "../runbooks/README.md"
+		case link == "README.md":
+			folder, link = path.Dir(folder), path.Base(folder)+"/README.md"
+		}
+		if item := "- [" + heading.FindStringSubmatch(text)[1] + "](" + link + ")"; !strings.Contains(all[folder+"/README.md"], "\n"+item) {
+			t.Errorf("%s/README.md lacks the line %s", folder, item)
 		}
 	}
 }

@@ -30,8 +30,8 @@ func TestCampaignsAreListed(t *testing.T) {
 	}
 	want := list("Makefile", `(?m)^campaigns := (.*)$`)
 	for file, pattern := range map[string]string{
-		".github/workflows/nightly.yml": `campaign: \[(.*)\]`,
-		"docs/campaigns.md":             "(?m)^\\| `([a-z-]+)` \\|",
+		".github/workflows/nightly.yml":  `campaign: \[(.*)\]`,
+		"docs/contributors/campaigns.md": "(?m)^\\| `([a-z-]+)` \\|",
 	} {
 		if got := list(file, pattern); !slices.Equal(got, want) {
 			t.Errorf("%s lists the campaigns\n%v, but the Makefile has\n%v", file, got, want)

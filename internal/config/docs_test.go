@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/config.md anew")
+var rewrite = flag.Bool("rewrite", false, "write docs/reference/config.md anew")
 
 // TestDocs verifies that the reference page in docs is up to date with the tables. `make docs`
 // regenerates the page.
 func TestDocs(t *testing.T) {
-	path := filepath.Join("..", "..", "docs", "config.md")
+	path := filepath.Join("..", "..", "docs", "reference", "config.md")
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(Markdown()), 0o644); err != nil {
 			t.Fatal(err)
@@ -23,6 +23,6 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(page) != Markdown() {
-		t.Error("docs/config.md is not what the tables say: run `make docs`, read the diff and commit it")
+		t.Error("docs/reference/config.md is not what the tables say: run `make docs`, read the diff and commit it")
 	}
 }

@@ -11,7 +11,7 @@ type Broken struct{ Text string }
 func (b *Broken) Error() string { return "invariant broken: " + b.Text }
 
 // Check panics unless cond holds. The text starts with the invariant's number in
-// docs/internals/invariants.md.
+// docs/contributors/internals/invariants.md.
 func Check(cond bool, format string, args ...any) {
 	if !cond {
 		panic(&Broken{fmt.Sprintf(format, args...)})

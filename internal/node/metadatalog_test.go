@@ -223,7 +223,7 @@ func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, limit time.Duration) 
 // TestBrokerFetchesDamagedMetadata damages the synced metadata log of a node that is only a broker.
 func TestBrokerFetchesDamagedMetadata(t *testing.T) {
 	t.Parallel()
-	fixture.CompareRows(t, "internals/deletions.md", map[string]bool{
+	fixture.CompareRows(t, "contributors/internals/deletions.md", map[string]bool{
 		"`__cluster_metadata-0` is renamed to `-stray`.": true,
 		// metadatalog_others_test.go tests this one.
 		"A controller renames `__cluster_metadata-0` to `-stray`, after it has moved `bootstrap.checkpoint` into it.": true,

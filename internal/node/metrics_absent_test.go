@@ -30,7 +30,7 @@ type absence struct {
 
 // The first match counts.
 var absences = []absence{
-	{"Served only with a feature", "These appear with [tiered storage](tiered-storage.md), or with an endpoint for the [metrics of clients](client-metrics.md).",
+	{"Served only with a feature", "These appear with [tiered storage](../operations/tiered-storage/set-up.md), or with an endpoint for the [metrics of clients](../operations/monitoring/client-metrics.md).",
 		[]string{`=DelayedRemoteListOffsetsMetrics,`, `=client-metrics `}},
 	{"Served only after the first request", "The broker's total is always there. As in Kafka, a topic gets its series when a share group uses it.",
 		[]string{`=TotalShare\w+,topic=`}},
@@ -191,7 +191,7 @@ func TestEveryMetricIsServedOrListed(t *testing.T) {
 	for i, a := range absences {
 		page = fmt.Appendf(page, "\n## %s\n\n%s\n\n%s", a.title, a.reason, absentTable(absent[i]))
 	}
-	path := tree.Path("docs/operations/metrics-absent.md")
+	path := tree.Path("docs/reference/metrics-absent.md")
 	if *rewrite {
 		if err := os.WriteFile(path, page, 0o644); err != nil {
 			t.Fatal(err)

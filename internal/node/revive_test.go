@@ -23,7 +23,7 @@ import (
 // TestReviveDir lets /m/b of a single node fail three times, and brings it back in each way.
 func TestReviveDir(t *testing.T) {
 	t.Parallel()
-	fixture.CompareRows(t, "internals/deletions.md", map[string]bool{
+	fixture.CompareRows(t, "contributors/internals/deletions.md", map[string]bool{
 		"A running node formats an offline log directory.": true, "A log in it is renamed to `-stray`.": true,
 	}, "A log directory that returns")
 	ctx := patient(t)

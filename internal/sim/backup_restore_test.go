@@ -28,7 +28,7 @@ import (
 // end all brokers lose power, and must still have exactly the point.
 func TestRestoreCluster(t *testing.T) {
 	// Most of its logs start above 0, so their leaders empty them.
-	fixture.CompareRows(t, "internals/deletions.md", map[string]simulation{"A leader empties its log.": restoreWithFaults}, "A restore from a backup")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", map[string]simulation{"A leader empties its log.": restoreWithFaults}, "A restore from a backup")
 	sweep(t, 20, restoreWithFaults, "failed controllers", "lossy crashes", "interrupted restores")
 }
 

@@ -296,7 +296,7 @@ func (d *partitions) awaitHealing() *recordViolation {
 }
 
 // lostLastLeader returns the topics in which a partition waits for a last leader whose disk was
-// replaced. That needs an operator; see docs/operations/failures.md.
+// replaced. That needs an operator; see docs/concepts/failures.md.
 func (d *partitions) lostLastLeader() (topics []string) {
 	if d.cfg.Files.Disk != diskReplaced {
 		return nil

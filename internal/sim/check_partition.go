@@ -166,7 +166,7 @@ func (k *partitionCheck) noteLastResorts(old *metadata.Image) {
 
 // cancelledLastCopy reports whether a cancelled reassignment has removed a replica with all
 // committed records, and left only those that have lost data. Kafka allows that too; see
-// docs/operations/failures.md.
+// docs/concepts/failures.md.
 func (k *partitionCheck) cancelledLastCopy(was, now *metadata.Partition) bool {
 	intact := func(id kafka.BrokerID) bool {
 		return (was.InISR(id) || slices.Contains(was.ELR, id)) && !k.crashed[id].lossy

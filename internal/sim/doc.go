@@ -31,8 +31,9 @@
 // A run first draws its configuration at random: sizes, versions, and the kind and frequency of
 // faults. Then the faults begin. After a while, the network heals and the cluster must make
 // progress. Checks run after every step. Each check_*.go file contains one family of invariants,
-// numbered as in docs/internals/invariants.md. A violation stops the run and reports the seed, the
-// faults that the violation needs (shrink), and the last events. The same seed repeats the run:
+// numbered as in docs/contributors/internals/invariants.md. A violation stops the run and reports
+// the seed, the faults that the violation needs (shrink), and the last events. The same seed
+// repeats the run:
 //
 //	go test ./internal/sim -run 'TestPartitions$' -seed=N
 //

@@ -504,7 +504,7 @@ func (n *raftNode) listsDigest(l *storage.Log, base kafka.Offset) bool {
 }
 
 // repaired checks at the end of a run that all replicas are whole (R1). It returns false if the run
-// has ended in a state that needs an operator; see docs/operations/failures.md.
+// has ended in a state that needs an operator; see docs/concepts/failures.md.
 func (d *partitions) repaired() bool {
 	if d.losesFiles() {
 		d.checkHealed()

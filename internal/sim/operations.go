@@ -188,7 +188,7 @@ func (d *partitions) changeConfig(r *rand.Rand) {
 
 // lowerMinISR lowers min.insync.replicas while no partition depends on its ELR. The request skips
 // the network, so that this is still true when it arrives. As in Kafka, other changes of this key
-// are not safe; see docs/operations/failures.md.
+// are not safe; see docs/concepts/failures.md.
 func (d *partitions) lowerMinISR() {
 	l := d.c.leader()
 	if l == nil || l.role.LogEnd != d.newest.Provenance().Offset+1 || d.c.w.Now.Before(l.paused) || d.c.w.Now.Before(l.broker.busy) {

@@ -1,7 +1,7 @@
 package sim
 
 // After some faults, a partition waits for a person, because any automatic step could lose records.
-// This file follows docs/operations/failures.md in those states, and in no others. The partition
+// This file follows docs/concepts/failures.md in those states, and in no others. The partition
 // must then heal with all its records.
 
 import (

@@ -203,12 +203,12 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 // checkStandbyDeletions checks that each deletion by a standby has its mutant.
 func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
-		"A [standby](../operations/standby.md) deletes a topic, and keeps it.": "recovered",
+		"A [standby](../../operations/standby/set-up.md) deletes a topic, and keeps it.": "recovered",
 		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).": "cut-rest",
 		"A new primary moves a log start.":                                     "deleted-after",
 		"A standby's leader truncates its log.":                                "save",
 	}
-	fixture.CompareRows(t, "internals/deletions.md", deletions, "A standby")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", deletions, "A standby")
 	for row, name := range deletions {
 		if mutants["standby-"+name] == nil {
 			t.Errorf("no mutant for %q", row)

@@ -13,8 +13,8 @@ import (
 )
 
 // TestSecureRunningCluster moves the traffic between nodes from PLAINTEXT to SASL_SSL under load,
-// with the restarts in docs/operations/secure-nodes.md. Sessions are short, so nodes must renew
-// them. No record should be lost, and the client should see no error.
+// with the restarts in docs/operations/security/secure-nodes.md. Sessions are short, so nodes must
+// renew them. No record should be lost, and the client should see no error.
 func TestSecureRunningCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "min.insync.replicas=2")

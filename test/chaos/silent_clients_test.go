@@ -58,7 +58,7 @@ func TestSilentClients(t *testing.T) {
 // settings for producers and consumers, and those only for producers.
 func documentedPairs(t *testing.T) (pairs []clientPair) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operations/failover.md")
+	page, err := os.ReadFile("../../docs/applications/failover.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,8 +107,8 @@ func awaitOutput(t *testing.T, to peer.Node, line, want string) {
 	})
 }
 
-// TestLostSite follows docs/operations/two-sites.md under load. In most rounds the link between the
-// sites fails first, which lets the doomed site shrink its ISRs.
+// TestLostSite follows docs/operations/two-sites/set-up.md under load. In most rounds the link
+// between the sites fails first, which lets the doomed site shrink its ISRs.
 func TestLostSite(t *testing.T) {
 	t.Parallel()
 	if !inNetwork(t, 5) {

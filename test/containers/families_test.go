@@ -64,7 +64,7 @@ func TestAlone(t *testing.T) {
 		done`)
 	sh := &manual.Shell{Dir: t.TempDir()}
 	sh.Map("exec highwater", "exec "+id)
-	page := sh.Open(t, "docs/containers.md")
+	page := sh.Open(t, "docs/start/containers.md")
 	page.Once("docker exec")
 	page.Done()
 	run(t, "docker", "exec", id, "kafka-server-stop.sh") // it only sees this container's processes

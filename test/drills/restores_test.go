@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-const restoreGuide = "docs/operations/restore.md"
+const restoreGuide = "docs/fix/restore-volumes.md"
 
 // restores take whole clusters back to snapshots of their volumes.
 var restores = []drill{

@@ -126,8 +126,8 @@ func TestDevGrows(t *testing.T) {
 	})
 }
 
-// grow follows docs/operations/one-to-three.md under load. Then the first node dies, to show that
-// nothing depends on it any more.
+// grow follows docs/operations/maintenance/one-to-three.md under load. Then the first node dies, to
+// show that nothing depends on it any more.
 func grow(c *cluster, static bool) {
 	c.expect("elr", fmt.Sprint(c.elr))
 	c.tool("topics --create --if-not-exists --topic orders --partitions 3")

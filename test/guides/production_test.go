@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-const productionGuide = "docs/operations/production.md"
+const productionGuide = "docs/start/production.md"
 
 // TestProduction runs each command of the production guide, and compares the output that the guide
 // shows. testdata/hosts.sh stands in for ssh, the package and systemd.

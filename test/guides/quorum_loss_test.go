@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// TestQuorumLoss follows docs/operations/quorum-loss.md, which Kafka can't. Node 9 is the only
+// TestQuorumLoss follows docs/fix/quorum-loss.md, which Kafka can't. Node 9 is the only
 // controller and loses its disk. Its backup is older than the logs of brokers 0 and 1, of which
 // broker 1 has the better one. The cluster with ELR has a dynamic quorum.
 func TestQuorumLoss(t *testing.T) {

@@ -20,8 +20,8 @@ func TestTemplatesOfGuides(t *testing.T) {
 	sh := &manual.Shell{Dir: t.TempDir(), Env: []string{"KUBECONFIG=/dev/null"}}
 	sh.Map("deploy/helm", tree.Path("deploy/helm"))
 	sh.Must(t, "ln -s "+strings.TrimSpace(string(helm))+" helm && echo 'image: {repository: highwater}' > current.yaml")
-	sh.Open(t, "docs/operations/kubernetes-upgrade.md").Once("helm lint")
-	sh.Open(t, "docs/operations/kubernetes-scale.md").Once("helm template")
-	sh.Open(t, "docs/operations/kubernetes.md").Once("--dry-run")
-	sh.Open(t, "docs/operations/kubernetes-security.md").Once("--dry-run")
+	sh.Open(t, "docs/operations/kubernetes/upgrade.md").Once("helm lint")
+	sh.Open(t, "docs/operations/kubernetes/scale.md").Once("helm template")
+	sh.Open(t, "docs/operations/kubernetes/install.md").Once("--dry-run")
+	sh.Open(t, "docs/operations/kubernetes/security.md").Once("--dry-run")
 }

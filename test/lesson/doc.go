@@ -1,3 +1,3 @@
-// Package lesson runs the commands of docs/replication.md on a real cluster, and compares their
+// Package lesson runs the commands of docs/start/lesson.md on a real cluster, and compares their
 // output with the page.
 package lesson

@@ -30,7 +30,7 @@ var (
 // TestLesson follows the page. A reader is slower than the cluster, so a command that only reads is
 // repeated until it prints what the page says.
 func TestLesson(t *testing.T) {
-	page, err := os.ReadFile(tree.Path("docs/replication.md"))
+	page, err := os.ReadFile(tree.Path("docs/start/lesson.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-const regionsGuide = "docs/operations/two-regions.md"
+const regionsGuide = "docs/operations/mirror/two-regions.md"
 
 // anyCopiedOffset lets a group continue before or after a transaction marker of the copy.
 var anyCopiedOffset = Vary(`-0 [1-4]\b`)
@@ -72,11 +72,11 @@ func TestMirrorGuides(t *testing.T) {
 	page.Once("--group billing", Shows("Hello"))
 	page.Done()
 
-	page = r.sh.Open(t, "docs/operations/mirror-takeover.md")
+	page = r.sh.Open(t, "docs/move/mirror-takeover.md")
 	r.awaitCopying(page)
 	page.Done()
 
-	page = r.sh.Open(t, "docs/operations/mirror-switch.md", anyCopiedOffset)
+	page = r.sh.Open(t, "docs/operations/mirror/switch.md", anyCopiedOffset)
 	page.Once("--from east")
 	page.Once("console-producer")
 	page.Once("console-consumer", Shows("Again"))
@@ -86,7 +86,7 @@ func TestMirrorGuides(t *testing.T) {
 	repeatUntilOK(t, r.sh, "highwater get-offsets --bootstrap-server west-1:9092 --topic east.checkpoints.internal | grep ':0:[1-9]'")
 	repeatUntilOK(t, r.sh, "highwater consumer-groups --bootstrap-server west-1:9092 --delete --group billing") // as without the drill
 	r.Kill(r.east)
-	page = r.sh.Open(t, "docs/operations/mirror-region-lost.md")
+	page = r.sh.Open(t, "docs/operations/mirror/region-lost.md")
 	page.Once("--source-lost", Shows("east.orders-0"), Vary(` \d( records?)?\b`)) // depends on the last checkpoint
 	page.Done()
 }
@@ -121,7 +121,7 @@ func TestMirrorRunbooks(t *testing.T) {
 	r.sh.Must(t, read+" --max-messages 20")
 	r.Stop(r.mirror)
 	r.sh.Must(t, "seq 30 51"+write)
-	page = r.sh.Open(t, "docs/operations/mirror-position.md")
+	page = r.sh.Open(t, "docs/operations/mirror/position.md")
 	page.Once("console-producer")
 	r.Start(r.mirror)
 	r.awaitCopying(page)
@@ -131,7 +131,7 @@ func TestMirrorRunbooks(t *testing.T) {
 
 func TestMirrorWithSameNames(t *testing.T) {
 	t.Parallel()
-	const path = "docs/operations/mirror-same-names.md"
+	const path = "docs/operations/mirror/same-names.md"
 	r := newRegions(t)
 	r.sh.Must(t, `echo Hello | highwater console-producer --bootstrap-server east-1:9092 --topic orders --sync &&
 		highwater console-consumer --bootstrap-server east-1:9092 --topic orders --group billing --from-beginning --max-messages 1`)

@@ -13,8 +13,8 @@ import (
 func TestOneNodeGuides(t *testing.T) {
 	t.Parallel()
 	const (
-		monitoring    = "docs/operations/monitoring.md"
-		cruiseControl = "docs/operations/cruise-control.md"
+		monitoring    = "docs/operations/monitoring/set-up.md"
+		cruiseControl = "docs/move/cruise-control.md"
 	)
 	s := newSetup(t, 1, peer.Options{})
 	agentPort := s.freePort()
@@ -27,7 +27,7 @@ func TestOneNodeGuides(t *testing.T) {
 	s.sh.Must(t, writeCommand("rules.yml", `lowercaseOutputName: true
 rules: [{pattern: 'kafka.server<type=(\w+), name=(\w+)><>Value', name: kafka_server_$1_$2}]
 `))
-	agents := s.sh.Open(t, "docs/operations/agents.md")
+	agents := s.sh.Open(t, "docs/move/agents.md")
 	agents.Once("config check", anyAdvice, Shows("7071"))
 	s.set(Block(t, monitoring, "highwater.http.listener") + Block(t, cruiseControl, "metric.reporters") +
 		`cruise.control.metrics.reporter.bootstrap.servers=kafka-1:9092
@@ -48,16 +48,16 @@ rules: [{pattern: 'kafka.server<type=(\w+), name=(\w+)><>Value', name: kafka_ser
 	page.Once("promtool", Vary(`\d\d rules`))
 	page.Done()
 
-	page = s.sh.Open(t, "docs/operations/client-metrics.md")
+	page = s.sh.Open(t, "docs/operations/monitoring/client-metrics.md")
 	page.Once("--alter")
 	page.Once("--delete")
 	page.Done()
 
-	page = s.sh.Open(t, "docs/streams-groups.md")
+	page = s.sh.Open(t, "docs/applications/streams-groups.md")
 	page.Once("--alter")
 	page.Done()
 
-	page = s.sh.Open(t, "docs/share-groups.md")
+	page = s.sh.Open(t, "docs/applications/share-groups.md")
 	page.Once("--create")
 	page.Once("console-producer")
 	page.Once("--alter")

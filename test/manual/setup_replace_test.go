@@ -31,7 +31,7 @@ func TestTakeoverGuide(t *testing.T) {
 		t.Skip("starts Kafka twice")
 	}
 	t.Parallel()
-	const path = "docs/operations/takeover.md"
+	const path = "docs/move/takeover.md"
 	s := newSetup(t, 3, peer.Options{})
 	s.on(2)
 	s.sh.Prelude = Block(t, path, "CONNECT=") + "cd /etc/highwater"
@@ -49,9 +49,9 @@ func TestTakeoverGuide(t *testing.T) {
 	page.Await("doctor")
 	page.Done()
 
-	s.sh.Open(t, "docs/operations/strimzi.md").Await("doctor") // the same check, without an operator
+	s.sh.Open(t, "docs/operations/kubernetes/strimzi.md").Await("doctor") // the same check, without an operator
 
-	page = s.sh.Open(t, "docs/operations/takeover-back.md")
+	page = s.sh.Open(t, "docs/move/takeover-back.md")
 	page.Await("doctor")
 	page.Await("safe stop")
 	s.Stop(s.Node(2))
@@ -67,7 +67,7 @@ func TestUpgradeGuide(t *testing.T) {
 		t.Skip("builds the last release")
 	}
 	t.Parallel()
-	const path = "docs/operations/upgrade.md"
+	const path = "docs/operations/maintenance/upgrade.md"
 	released, err := peer.Released(peer.LastRelease)
 	if err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestUpgradeGuide(t *testing.T) {
 	page.Await("doctor")
 	page.Done()
 
-	page = s.sh.Open(t, "docs/operations/downgrade.md")
+	page = s.sh.Open(t, "docs/operations/maintenance/downgrade.md")
 	page.Await("doctor")
 	s.sh.Must(t, "ln -sf "+released+" highwater.deb")
 	page.Once("roll", anyNode)

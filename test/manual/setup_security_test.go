@@ -25,7 +25,7 @@ func TestSecurityGuides(t *testing.T) {
 	s.replaceCertificate()
 
 	s.sh.Must(t, "highwater configs $CONNECT --alter --user node-a --add-config 'SCRAM-SHA-512=[password=old]'")
-	page := s.sh.Open(t, "docs/operations/broker-password.md")
+	page := s.sh.Open(t, "docs/operations/security/broker-password.md")
 	page.Once("openssl")
 	page.Once("--add-config")
 	page.Once("--delete-config")
@@ -33,9 +33,9 @@ func TestSecurityGuides(t *testing.T) {
 }
 
 const (
-	loginsGuide = "docs/operations/authentication.md"
-	aclGuide    = "docs/operations/authorization.md"
-	tokensGuide = "docs/operations/delegation-tokens.md"
+	loginsGuide = "docs/operations/security/authentication.md"
+	aclGuide    = "docs/operations/security/authorization.md"
+	tokensGuide = "docs/operations/security/delegation-tokens.md"
 )
 
 func (s *setup) turnOnLogins() {
@@ -62,7 +62,7 @@ func (s *setup) turnOnLogins() {
 }
 
 func (s *setup) secureNodes() {
-	const path = "docs/operations/secure-nodes.md"
+	const path = "docs/operations/security/secure-nodes.md"
 	for _, step := range []string{"ssl.client.auth", "inter.broker.listener.name", "listeners=CLIENT"} {
 		s.set(Block(s.t, path, step))
 		s.roll()
@@ -98,7 +98,7 @@ func (s *setup) useToken() {
 }
 
 func (s *setup) setQuota() {
-	page := s.sh.Open(s.t, "docs/operations/quotas.md")
+	page := s.sh.Open(s.t, "docs/applications/quotas.md")
 	page.Once("--add-config")
 	page.Await("--describe", Shows("producer_byte_rate"))
 	page.Await("perf-test", Shows(`throttle-time-max.*: [1-9]`), Vary(`\d+\.\d+`))
@@ -107,7 +107,7 @@ func (s *setup) setQuota() {
 }
 
 func (s *setup) replaceCertificate() {
-	const path = "docs/operations/replace-certificate.md"
+	const path = "docs/operations/security/replace-certificate.md"
 	s.sh.Must(s.t, `openssl x509 -req -in kafka-1.csr -CA ca.pem -CAkey ca.key -days 700 -extfile kafka-1.ext -out new.crt &&
 		cat kafka-1.key new.crt > /etc/highwater/node.pem`)
 	page := s.sh.Open(s.t, path)
@@ -118,7 +118,7 @@ func (s *setup) replaceCertificate() {
 
 func TestPluginGuide(t *testing.T) {
 	t.Parallel()
-	const path = "docs/operations/sasl-plugins.md"
+	const path = "docs/move/sasl-plugins.md"
 	s := newSetup(t, 3, peer.Options{})
 	s.sh.Prelude = "cd /etc/highwater"
 	s.set(`listeners=PLAINTEXT://kafka-1:9092,CONTROLLER://kafka-1:9093,CLIENT://kafka-1:9095

@@ -24,7 +24,7 @@ func TestMigration(t *testing.T) {
 
 	b.configureController(b.controllers[0], migrating)
 	b.must(b.highwater("migrate", "check", file).is(0, "format", b.zk.clusterID()))
-	guide := b.page("migration.md")
+	guide := b.page("migrate.md")
 	anyCount := manual.Vary(`\d+ (topics|partitions|configs)`)
 	guide.Await("migrate check", anyCount)
 	b.must(b.zk.lacks("/migration"))
@@ -36,7 +36,7 @@ func TestMigration(t *testing.T) {
 	guide.Await("migrate status", manual.Status(1), manual.Shows("waiting"))
 	b.roll(migrating, first)
 	b.awaitStatus("waiting", func(s status) bool { return s.waitsFor(last.id, "") && !s.waitsFor(first.id, "") })
-	b.page("migration-problems.md").Await("migrate status", manual.Status(1))
+	b.page("problems.md").Await("migrate status", manual.Status(1))
 	b.zk.awaitHolder(b.brokers)
 
 	b.roll(migrating, last)

@@ -123,7 +123,7 @@ func TestPagesForClients(t *testing.T) {
 	sh := manual.NewShell(t)
 	sh.Map("east:9092", east.Servers())
 	sh.Map("west:9092", west.Servers())
-	page := sh.Open(t, "docs/operations/standby-access.md")
+	page := sh.Open(t, "docs/operations/standby/access.md")
 	page.Await("--dry-run", manual.Status(1), manual.Shows("allow.everyone"))
 	west.Stop(west.Nodes...)
 	west.Configure(west.Nodes[0], "allow.everyone.if.no.acl.found=false")
@@ -133,7 +133,7 @@ func TestPagesForClients(t *testing.T) {
 
 	east.Create("orders", 1)
 	west.Await("standby follow --yes --source "+east.Servers(), 0)
-	page = sh.Open(t, "docs/operations/standby-applications.md")
+	page = sh.Open(t, "docs/operations/standby/applications.md")
 	page.Await("--describe")
 	page.Done()
 }

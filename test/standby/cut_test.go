@@ -71,7 +71,7 @@ func TestCut(t *testing.T) {
 	sh := manual.NewShell(t)
 	sh.Map("west:9092", b.Servers())
 	sh.Map("/var/lib/highwater/data", b.Nodes[0].Data())
-	page := sh.Open(t, "docs/operations/standby-cut.md")
+	page := sh.Open(t, "docs/operations/standby/cut.md")
 	anyEpoch, anyHolder := manual.Vary(`(epoch|cut)-\d+`), manual.Vary(`( The copy of \S+ holds that time back\.)?$`)
 	page.Await("--dry-run")
 	page.Await("--leave-out", anyHolder)

@@ -73,7 +73,7 @@ func (l *load) seen() (map[string][]string, []string, error) {
 }
 
 // startLoad starts twelve clients that list both clusters. With impatient, they have the settings
-// of docs/operations/standby-applications.md.
+// of docs/operations/standby/applications.md.
 func startLoad(a, b *site, impatient bool) *load {
 	t := a.t
 	l := newLoad(t)

@@ -19,7 +19,7 @@ import (
 
 // guidePolicy returns the policy of the manual, for the bucket of the tests.
 func guidePolicy(t *testing.T) string {
-	return strings.ReplaceAll(manual.Block(t, "docs/operations/tiered-storage-bucket.md", "Statement"), "example-records", "bucket")
+	return strings.ReplaceAll(manual.Block(t, "docs/operations/tiered-storage/bucket.md", "Statement"), "example-records", "bucket")
 }
 
 // TestUnfriendlyStore runs a cluster against a store that does all that S3's documentation allows.

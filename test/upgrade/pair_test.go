@@ -72,7 +72,8 @@ func rewrite(t *testing.T, from, to string, edit func(string) []byte) {
 	}
 }
 
-// withChecksums corrects the checksum of each batch in a segment; see docs/format/log.md.
+// withChecksums corrects the checksum of each batch in a segment; see
+// docs/contributors/format/log.md.
 func withChecksums(segment []byte) []byte {
 	for rest := segment; len(rest) > 0; {
 		size := 12 + binary.BigEndian.Uint32(rest[8:])

@@ -224,7 +224,7 @@ func (n *node) offers(t *testing.T, line []string) bool {
 		last := len(line) - 1 // a command may stand between the tool and its option
 		return word(n.help(append(slices.Clone(line[1:last]), "--help")...), line[last])
 	case "key":
-		return strings.Contains(string(fixture.Read(t, "../docs/config.md")), "| `"+line[1]+"` |")
+		return strings.Contains(string(fixture.Read(t, "../docs/reference/config.md")), "| `"+line[1]+"` |")
 	case "route":
 		return n.get(t, line[1]) != ""
 	case "metric":

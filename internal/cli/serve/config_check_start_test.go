@@ -332,7 +332,7 @@ func TestCheckNamesEverything(t *testing.T) {
 	if strings.Contains(zooKeeper, "zookeeper.connect") || strings.Contains(zooKeeper, "Add ") {
 		t.Errorf("the advice would break a broker in ZooKeeper mode:\n%s", zooKeeper)
 	}
-	_, _, migration := b.check(b.prepare(filesOfTheTree(t)["../../../docs/operations/migration.md#1"] + "password.encoder.secret=hunter2\ninter.broker.protocol.version=3.9"))
+	_, _, migration := b.check(b.prepare(filesOfTheTree(t)["../../../docs/move/zookeeper/migrate.md#1"] + "password.encoder.secret=hunter2\ninter.broker.protocol.version=3.9"))
 	if strings.Contains(migration, "mistake") || strings.Contains(migration, "error") || strings.Contains(migration, "inter.broker") {
 		t.Errorf("the migration needs these keys:\n%s", migration)
 	}

@@ -294,7 +294,7 @@ func (k *cluster) replayed() *metadata.Image {
 }
 
 // checkInvariants checks the invariants of all partitions and brokers (D6 and D17 in
-// docs/internals/invariants.md).
+// docs/contributors/internals/invariants.md).
 func (k *cluster) checkInvariants(t interface{ Fatalf(string, ...any) }) {
 	img := k.c.Image()
 	for topic := range img.Topics() {

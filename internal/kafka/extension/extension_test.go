@@ -19,7 +19,7 @@ func TestNoCollisions(t *testing.T) {
 }
 
 func TestPageListsAll(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/internals/protocol-additions.md")
+	page, err := os.ReadFile("../../../docs/contributors/internals/protocol-additions.md")
 	if err != nil {
 		t.Fatal(err)
 	}

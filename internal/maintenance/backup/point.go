@@ -9,7 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// The JSON forms of this package's types are stored. docs/format/backup.md describes them.
+// The JSON forms of this package's types are stored. docs/contributors/format/backup.md describes
+// them.
 
 // Point is a state of a cluster that can be restored.
 type Point struct {

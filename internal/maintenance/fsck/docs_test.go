@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-const formatDocs = "../../../docs/format"
+const formatDocs = "../../../docs/contributors/format"
 
 // formatPages returns the content of the pages by name.
 func formatPages(t *testing.T) map[string]string {
@@ -104,9 +104,9 @@ func formatExamples(t *testing.T, page, text string) []formatExample {
 	return out
 }
 
-// TestFormatDocs compares the examples in docs/format with the files from which they were taken. It
-// also decodes each example with the code used by a node. The page should show the result next to
-// the bytes.
+// TestFormatDocs compares the examples in docs/contributors/format with the files from which they
+// were taken. It also decodes each example with the code used by a node. The page should show the
+// result next to the bytes.
 func TestFormatDocs(t *testing.T) {
 	decoders := map[string]func(e formatExample) ([]string, error){
 		"meta-properties.md": func(e formatExample) ([]string, error) {
@@ -297,7 +297,7 @@ func TestFormatDocsComplete(t *testing.T) {
 				continue
 			}
 			if name := "internal/" + dir + "/" + filepath.Base(f); !strings.Contains(all.String(), "`"+name+"`") {
-				t.Errorf("no page in docs/format names %s", name)
+				t.Errorf("no page in docs/contributors/format names %s", name)
 			}
 			code++
 		}

@@ -120,7 +120,7 @@ func TestPluginsCustomMetadata(t *testing.T) {
 }
 
 func examplePage() string {
-	_, text, _ := strings.Cut(string(must(os.ReadFile(tree.Path("docs/format/remote-objects.md")))), "```json")
+	_, text, _ := strings.Cut(string(must(os.ReadFile(tree.Path("docs/contributors/format/remote-objects.md")))), "```json")
 	text, _, _ = strings.Cut(text, "```")
 	return text
 }

@@ -5,5 +5,5 @@
 // a CorruptError of that. The package has no state, so tools such as fsck use it without opening a
 // log.
 //
-// Start reading at filenames.go. Each format_ file has a page in docs/format.
+// Start reading at filenames.go. Each format_ file has a page in docs/contributors/format.
 package logfile

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/partition/border"
 )
 
-// BorderFile says which gaps a log may have; see docs/format/border.md. Kafka and older releases
-// remove it because of its suffix, and so can't leave one that is outdated.
+// BorderFile says which gaps a log may have; see docs/contributors/format/border.md. Kafka and
+// older releases remove it because of its suffix, and so can't leave one that is outdated.
 const BorderFile = "highwater-border" + DeletedSuffix
 
 const (

@@ -11,7 +11,7 @@ import (
 
 // TestBorder decodes the example in the docs, and no part of it.
 func TestBorder(t *testing.T) {
-	page, err := os.ReadFile(tree.Path("docs/format/border.md"))
+	page, err := os.ReadFile(tree.Path("docs/contributors/format/border.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestKeptPage(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/format/kept.md")
+	page, err := os.ReadFile("../../../docs/contributors/format/kept.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// ResumeFile has the state of a log at its last periodic sync; see docs/format/resume.md. Kafka and
-// older releases remove it when they start, because of its suffix.
+// ResumeFile has the state of a log at its last periodic sync; see
+// docs/contributors/format/resume.md. Kafka and older releases remove it when they start, because
+// of its suffix.
 const ResumeFile = "highwater-resume" + DeletedSuffix
 
 // ResumePoint is the content of ResumeFile.

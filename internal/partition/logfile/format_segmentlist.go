@@ -10,8 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// SegmentListFile lists the closed segments of a partition; see docs/format/segment-list.md. Kafka
-// and older releases remove it because of its suffix, and so can't leave one that is outdated.
+// SegmentListFile lists the closed segments of a partition; see
+// docs/contributors/format/segment-list.md. Kafka and older releases remove it because of its
+// suffix, and so can't leave one that is outdated.
 const SegmentListFile = "highwater-segments" + DeletedSuffix
 
 // CopyDir is a directory in that of a partition, in which 0.5.0 and earlier copied the log again. A

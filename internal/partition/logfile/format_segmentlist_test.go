@@ -13,7 +13,7 @@ import (
 
 // TestSegmentList decodes the example in the docs, and no part of it.
 func TestSegmentList(t *testing.T) {
-	page, err := os.ReadFile(tree.Path("docs/format/segment-list.md"))
+	page, err := os.ReadFile(tree.Path("docs/contributors/format/segment-list.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

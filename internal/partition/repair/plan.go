@@ -1,7 +1,7 @@
 package repair
 
-// The first row that applies to a range gives its verdict. docs/internals/repair.md has the same
-// table.
+// The first row that applies to a range gives its verdict. docs/contributors/internals/repair.md
+// has the same table.
 //
 //	   evidence                                                                    verdict
 //	1  Others have the very batches.                                               Patch

@@ -1,8 +1,9 @@
 package replica
 
-// This test has one entry for each row about partition directories in docs/internals/deletions.md.
-// It simulates a power failure after every disk call of the action, followed by a restart.
-// Afterwards, only records that the row allows to be deleted may be missing.
+// This test has one entry for each row about partition directories in
+// docs/contributors/internals/deletions.md. It simulates a power failure after every disk call of
+// the action, followed by a restart. Afterwards, only records that the row allows to be deleted may
+// be missing.
 
 import (
 	"errors"
@@ -434,9 +435,9 @@ func TestDeletions(t *testing.T) {
 		},
 	}
 	maps.Copy(rows, keptDeletions())
-	fixture.CompareRows(t, "internals/deletions.md", rows, "Directories of partitions")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "Directories of partitions")
 	headings := []string{"A log directory that returns", "A restore from a backup", "A standby", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
-	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "internals/deletions.md"))); !slices.Equal(got, headings) {
+	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "contributors/internals/deletions.md"))); !slices.Equal(got, headings) {
 		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage, sim and node know %q", got, headings)
 	}
 	for name, row := range rows {

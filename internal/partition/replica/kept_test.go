@@ -50,7 +50,7 @@ func keptDeletions() map[string]deletion {
 		m.replay(metadatatest.Topic(1, "t"), p)
 	}
 	return map[string]deletion{
-		"A log is [kept](../operations/undelete.md) as a `-delete` directory, also at the start.": {
+		"A log is [kept](../../fix/undelete.md) as a `-delete` directory, also at the start.": {
 			prepare: deleted,
 			act:     (*mover).open,
 			check:   func(m *mover, _ bool) { keeps(m) },

@@ -10,7 +10,7 @@
 // Start reading at Leader.FollowerFetched and Leader.advance, which is the only place where the
 // high watermark advances.
 //
-// Invariants (numbered as in docs/internals/invariants.md):
+// Invariants (numbered as in docs/contributors/internals/invariants.md):
 //
 //	I1  highWatermark <= logEnd, and it never decreases while this broker leads.
 //	I2  highWatermark <= the end offset of every member of the maximal ISR: the committed ISR and

@@ -341,7 +341,7 @@ func TestPowerCuts(t *testing.T) {
 		"A repair replaces the empty segment that stands for missing ones.": "missing",
 		"Missing segments are given up.":                                    "give up",
 	}
-	fixture.CompareRows(t, "internals/deletions.md", rows, "Repairs")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

@@ -1,8 +1,8 @@
 package storage
 
-// These tests have one entry for each row of docs/internals/deletions.md implemented by this
-// package. Each entry simulates a power failure after every disk call of the action, followed by a
-// restart. Afterwards, only records that the row allows to be deleted may be missing.
+// These tests have one entry for each row of docs/contributors/internals/deletions.md implemented
+// by this package. Each entry simulates a power failure after every disk call of the action,
+// followed by a restart. Afterwards, only records that the row allows to be deleted may be missing.
 
 import (
 	"bytes"
@@ -327,7 +327,7 @@ func TestDeletions(t *testing.T) {
 	maps.Copy(rows, directoryRows())
 	maps.Copy(rows, startRows())
 	maps.Copy(rows, runningRows())
-	fixture.CompareRows(t, "internals/deletions.md", rows, "Log directories", "Files of a partition")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "Log directories", "Files of a partition")
 	for name, row := range rows {
 		t.Run(strings.TrimSuffix(name, "."), func(t *testing.T) {
 			t.Parallel()

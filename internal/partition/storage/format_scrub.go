@@ -1,7 +1,7 @@
 package storage
 
 // highwater-scrub-checkpoint lets the scrubber resume after a restart. Kafka ignores it.
-// See docs/format/scrub-checkpoint.md.
+// See docs/contributors/format/scrub-checkpoint.md.
 
 import (
 	"bytes"

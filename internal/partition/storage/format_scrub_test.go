@@ -8,7 +8,7 @@ import (
 
 // TestScrubFormat decodes the example of the docs, also cut at every byte.
 func TestScrubFormat(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/format/scrub-checkpoint.md")
+	page, err := os.ReadFile("../../../docs/contributors/format/scrub-checkpoint.md")
 	if err != nil {
 		t.Fatal(err)
 	}

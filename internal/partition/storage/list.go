@@ -15,8 +15,8 @@ import (
 )
 
 // Compaction and a lost file both leave offsets without records. So a log lists its closed
-// segments, and damage is what differs from that list; see docs/decisions/0009. After a crash at
-// any point, the list must not claim more than the files have:
+// segments, and damage is what differs from that list; see docs/contributors/decisions/0009. After
+// a crash at any point, the list must not claim more than the files have:
 //
 //   - A segment is listed after its sync.
 //   - Retention writes the list before it removes files.

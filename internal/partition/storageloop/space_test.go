@@ -128,7 +128,7 @@ func TestFullDiskDeletions(t *testing.T) {
 			}
 		},
 	}
-	fixture.CompareRows(t, "internals/deletions.md", rows, "Full disks")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "Full disks")
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { row(newCrowded(t)) }) })
 	}

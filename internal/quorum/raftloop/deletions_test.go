@@ -1,7 +1,8 @@
 package raftloop
 
-// This test has one entry for each row about the metadata log in docs/internals/deletions.md. It
-// cuts the power after every disk call of the action and starts again.
+// This test has one entry for each row about the metadata log in
+// docs/contributors/internals/deletions.md. It cuts the power after every disk call of the action
+// and starts again.
 
 import (
 	"errors"
@@ -448,7 +449,7 @@ func TestDeletions(t *testing.T) {
 			},
 		}},
 	}
-	fixture.CompareRows(t, "internals/deletions.md", rows, "The metadata log, `__cluster_metadata-0`")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "The metadata log, `__cluster_metadata-0`")
 	for name, row := range rows {
 		t.Run(strings.TrimSuffix(name, "."), func(t *testing.T) {
 			for _, d := range row {

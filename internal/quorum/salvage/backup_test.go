@@ -54,7 +54,7 @@ func backupEnd(fsys vfs.FS) kafka.Offset {
 
 func TestBackupSurvivesPowerCut(t *testing.T) {
 	rows := map[string]bool{"An older snapshot in `highwater.metadata.backup.dir` is removed.": true}
-	fixture.CompareRows(t, "internals/deletions.md", rows, "Backups of the metadata")
+	fixture.CompareRows(t, "contributors/internals/deletions.md", rows, "Backups of the metadata")
 	for changes, done := 0, false; !done; changes++ {
 		fsys := withSnapshots(t)
 		if _, err := copySnapshot(fsys, "/d", "/b", at(10)); err != nil {

@@ -14,6 +14,6 @@
 // A stalled directory is the one reason to refuse work. Watch and MemoryShares do that, by the
 // rules of package dirhealth.
 //
-// The package has no goroutines. Start with gate.go. docs/decisions/0014-admission.md has the
-// reasons.
+// The package has no goroutines. Start with gate.go. docs/contributors/decisions/0014-admission.md
+// has the reasons.
 package admission

@@ -5,7 +5,7 @@
 // are models of Kafka 3.9: ZooKeeper, its controller, brokers in three modes with replicated logs,
 // and a quorum whose leaders can be deposed. An operator migrates the cluster or goes back, while
 // clients write records and change the metadata. The checks are Z1 to Z9 in
-// docs/internals/invariants.md.
+// docs/contributors/internals/invariants.md.
 //
 // Kafka's protocol has gaps that no controller can close. The models have them too. A run counts
 // them in its Stats, under names that begin with "gap:", and excuses only what each gap explains.

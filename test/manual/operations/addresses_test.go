@@ -34,7 +34,7 @@ func TestMovedVoters(t *testing.T) {
 		c.on(id)
 		c.run("systemctl start --no-block highwater")
 	}
-	page := c.page("operations/move-controllers")
+	page := c.page("operations/quorum/move-controllers")
 	c.on(101)
 	page.Await("sudo grep", shows("address has changed"))
 

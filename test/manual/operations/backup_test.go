@@ -24,11 +24,11 @@ var (
 func (c *cluster) addStore() (s3 *objstoretest.S3, policy string) {
 	s3 = objstoretest.StartS3(objstoretest.S3Options{Bucket: "backups", Versioned: true})
 	c.t.Cleanup(s3.Close)
-	policy = manual.Block(c.t, "docs/operations/backup-access.md", "Statement")
+	policy = manual.Block(c.t, "docs/operations/backup/access.md", "Statement")
 	c.check(s3.SetPolicy(policy))
 	c.sh.Prelude += fmt.Sprintf("\nexport AWS_ENDPOINT_URL_S3=%s AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s\n",
 		s3.URL(), objstoretest.AccessKeyID, objstoretest.SecretKey)
-	c.sh.Prelude += manual.Block(c.t, "docs/operations/backup.md", "STORE=")
+	c.sh.Prelude += manual.Block(c.t, "docs/operations/backup/set-up.md", "STORE=")
 	// Only a busy machine prints progress for so few records.
 	c.sh.Prelude += `
 		highwater() {
@@ -47,7 +47,7 @@ func TestBackupGuides(t *testing.T) {
 	p.sh.Prelude += "\n" + `CONNECT="--bootstrap-server east:9092"`
 	s3, policy := p.addStore()
 
-	page := p.backupPage("operations/backup")
+	page := p.backupPage("operations/backup/set-up")
 	page.Once("openssl")
 	page.Once("--dry-run")
 	page.Once("--once")
@@ -62,15 +62,15 @@ func TestBackupGuides(t *testing.T) {
 
 	p.check(s3.SetPolicy(strings.Replace(policy, `"s3:PutObject"`, `"s3:PutObject", "s3:DeleteObject"`, 1)))
 	p.fillIn("--keep 7d", "--keep 0s")
-	page = p.backupPage("operations/backup-expire")
+	page = p.backupPage("operations/backup/expire")
 	page.Once("--dry-run")
 	page.Once("expire", shows("Removed 1 point"))
 	page.Once("verify")
 
-	p.backupPage("operations/backup-upgrade").Once("upgrade")
+	p.backupPage("operations/backup/upgrade").Once("upgrade")
 
 	p.startBackupService()
-	p.backupPage("operations/backup-service").Await("curl", shows(`timestamp_seconds \d{10}`), vary(`seconds \d+`))
+	p.backupPage("operations/backup/service").Await("curl", shows(`timestamp_seconds \d{10}`), vary(`seconds \d+`))
 }
 
 func TestDamagedBackup(t *testing.T) {
@@ -79,11 +79,11 @@ func TestDamagedBackup(t *testing.T) {
 	c.create("orders", "1")
 	c.write("orders", 0, 0, 3)
 	c.run("highwater backup run $STORE $CONNECT --once; rm -r store/packs")
-	c.backupPage("operations/backup-damage").Once("--skip-lost")
+	c.backupPage("operations/backup/damage").Once("--skip-lost")
 }
 
 func (p *pair) restoreFromBackup() {
-	page := p.backupPage("operations/backup-restore-topic")
+	page := p.backupPage("operations/backup/restore-topic")
 	page.Once("list")
 	printed := strings.Split(strings.TrimSpace(page.Once("--as", shows("Restored 3 records"))), "\n")
 	p.run(printed[len(printed)-1])
@@ -91,7 +91,7 @@ func (p *pair) restoreFromBackup() {
 	page.Once("--delete")
 
 	p.sh.Map("new:9092", p.west.Addr())
-	page = p.backupPage("operations/backup-restore")
+	page = p.backupPage("operations/backup/restore")
 	page.Once("list")
 	page.Once("--at")
 	page.Once("--delete-config")
@@ -101,7 +101,7 @@ func (p *pair) restoreFromBackup() {
 func (p *pair) drillWithBackup() {
 	spare := peer.Started(p.t, peer.Options{Software: peer.Highwater, ClusterID: "Hq5cW2nYTf6jB8sRv1xEmA"})
 	p.sh.Map("drill:9092", spare.Addr())
-	page := p.backupPage("operations/backup-drill")
+	page := p.backupPage("operations/backup/drill")
 	page.Once("verify")
 	page.Once("restore")
 	page.Once("console-consumer", shows("b\nc\n"))
@@ -115,7 +115,7 @@ func (p *pair) startBackupService() {
 	p.sh.Map(" :9406", fmt.Sprint(" 127.0.0.1:", ports[0]))
 	p.sh.Map("localhost:9406", fmt.Sprint("127.0.0.1:", ports[0]))
 	p.sh.Map("/etc/highwater", p.sh.Dir)
-	pid, err := strconv.Atoi(p.run(manual.Block(p.t, "docs/operations/backup-service.md", "RUN_OPTIONS") +
+	pid, err := strconv.Atoi(p.run(manual.Block(p.t, "docs/operations/backup/service.md", "RUN_OPTIONS") +
 		"\n./highwater backup run $STORE $CONNECT $RUN_OPTIONS >backup.log 2>&1 & printf $!"))
 	p.check(err)
 	p.t.Cleanup(func() { p.check(syscall.Kill(pid, syscall.SIGKILL)) })
@@ -137,7 +137,7 @@ func TestBackupAccess(t *testing.T) {
 	c.run("openssl rand -base64 32 >backup.key")
 	c.run("echo 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" + plain + "username=backup password=p;' >backup.properties")
 
-	page := c.backupPage("operations/backup-access")
+	page := c.backupPage("operations/backup/access")
 	page.Once("Read")
 	page.Once("DescribeConfigs")
 	c.settle()

@@ -19,7 +19,7 @@ import (
 func TestClients(t *testing.T) {
 	c := started(t, 3, "transaction.state.log.num.partitions=1")
 	c.createOrders()
-	c.page("operations/failover").Once("hints.enable")
+	c.page("applications/failover").Once("hints.enable")
 
 	producer := c.client(kgo.TransactionalID("checkout"), kgo.TransactionTimeout(15*time.Minute))
 	c.check(producer.BeginTransaction())
@@ -48,7 +48,7 @@ func TestWhoUsesTheCluster(t *testing.T) {
 			time.Sleep(10 * time.Millisecond) // spares the disk
 		}
 	})
-	page := c.page("operations/clients", vary(`\S+ \S+ 1 \d+ .* 0 ms/s`), vary(`[\d.]+ [kM]?B/s`))
+	page := c.page("operations/monitoring/clients", vary(`\S+ \S+ 1 \d+ .* 0 ms/s`), vary(`[\d.]+ [kM]?B/s`))
 	page.Await("clients", shows("IDLE\nnightly-importer"))
 	page.Await("--topic", shows("checkout"))
 }

@@ -21,9 +21,9 @@ var placement = vary(`Leader: \d Replicas: \d,\d,\d Isr: \d,\d(,\d)?`)
 
 func TestStoppedBroker(t *testing.T) {
 	c := withThreeControllers(t, "highwater.http.listener=http://$ON:9404")
-	safe, trouble := c.page("operations/maintenance"), c.page("operations/troubleshooting")
+	safe, trouble := c.page("operations/maintenance/safe"), c.page("fix/troubleshooting")
 	lagging, down := c.page("runbooks/broker-lagging"), c.page("runbooks/node-down")
-	disk := c.page("operations/replace-disk")
+	disk := c.page("fix/replace-disk")
 	safe.Await("safe stop")
 	c.stop(3)
 	for _, page := range []*manual.Page{trouble, lagging, down, disk} {
@@ -46,7 +46,7 @@ func TestStoppedBroker(t *testing.T) {
 
 func TestPausedBroker(t *testing.T) {
 	c := started(t, 2)
-	slow := c.page("operations/slow-requests")
+	slow := c.page("operations/monitoring/slow-requests")
 	slow.Await("--alter")
 	c.add(3, "highwater.failure.detection.silence.ms=5000")
 	c.createOrders()
@@ -74,7 +74,7 @@ func TestPowerFailure(t *testing.T) {
 	c.edit(3, "orders-0", func(log []byte) []byte { return log[:len(log)/10*8] })
 
 	c.fillIn("2027-01-31 14:05:00 UTC", time.Now().Format(time.RFC3339Nano))
-	page := c.page("operations/power-failure")
+	page := c.page("fix/power-failure")
 	c.on(firstController)
 	page.Once("systemctl start")
 	c.start(3)
@@ -153,7 +153,7 @@ func TestLostRecords(t *testing.T) {
 	c.start(1)
 
 	c.damage("audit")
-	page := c.page("operations/restore-segments")
+	page := c.page("fix/restore-segments")
 	page.Await("doctor", fails, shows("are lost"))
 	for _, command := range []string{"systemctl stop", "cp -a", "cp /mnt", "rm -f", "systemctl start"} {
 		page.Once(command)
@@ -162,7 +162,7 @@ func TestLostRecords(t *testing.T) {
 	page.Await("console-consumer", shows("record-4"))
 
 	c.damage("audit")
-	page = c.page("operations/skip-lost")
+	page = c.page("fix/skip-lost")
 	page.Await("doctor", fails, shows("are lost"))
 	page.Once("skip-lost")
 	page.Await("doctor")
@@ -187,7 +187,7 @@ func TestFailingCompaction(t *testing.T) {
 func TestDamagedMetadata(t *testing.T) {
 	c := started(t, 3)
 	c.createOrders()
-	page := c.page("operations/damaged-metadata")
+	page := c.page("fix/damaged-metadata")
 	c.stop(3)
 	c.edit(3, "__cluster_metadata-0", spoil("orders"))
 	c.on(3)
@@ -218,7 +218,7 @@ func TestUncleanElection(t *testing.T) {
 	c.start(2, 3)
 	c.settle()
 	c.sh.Prelude += "\nCONNECT='--bootstrap-server b2.example.com:9092'"
-	offline, guide := c.page("runbooks/partitions-offline"), c.page("operations/unclean-election")
+	offline, guide := c.page("runbooks/partitions-offline"), c.page("fix/unclean-election")
 	offline.Await("doctor", fails, shows("Offline"))
 	offline.Await("--unavailable", shows("Leader: none"))
 	guide.Await("--unavailable", shows("Leader: none"))
@@ -244,14 +244,14 @@ func TestLostSite(t *testing.T) {
 	c.add(3, "broker.rack=west")
 	c.add(4, "broker.rack=west")
 	c.create("orders", "1:3:2:4,2:4:1:3", "min.insync.replicas=2")
-	page := c.page("operations/two-sites")
+	page := c.page("operations/two-sites/set-up")
 	page.Once("min.insync.racks")
 	page.Once("leader.racks")
 	page.Await("doctor", shows("Racks"))
 	page.Await("safe stop", fails)
 
 	c.kill(3, 4)
-	page = c.page("operations/lost-site")
+	page = c.page("operations/two-sites/lost-site")
 	page.Await("doctor", fails, shows(`(?s)too few racks.*It is fenced.*It is fenced`))
 	page.Once("racks=1")
 	page.Await("doctor", fails, shows("but writable"))
@@ -265,7 +265,7 @@ func TestLostBroker(t *testing.T) {
 	c := started(t, 4)
 	c.createOrders()
 	c.fillIn("after.ms=1800000", "after.ms=1000")
-	page := c.page("operations/lost-brokers")
+	page := c.page("operations/maintenance/lost-brokers")
 	page.Once("--add-config")
 	c.kill(3)
 	page.Await("doctor", fails, shows("have no replicas"))
@@ -291,7 +291,7 @@ func TestRestore(t *testing.T) {
 		c.run("mv /mnt/backup/$ON /var/lib/highwater/data")
 	}
 	c.start(all...)
-	page := c.page("operations/restore")
+	page := c.page("fix/restore-volumes")
 	page.Await("doctor")
 	page.Await("get-offsets", shows("orders:0:10"))
 }

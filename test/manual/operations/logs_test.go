@@ -20,14 +20,14 @@ func TestLogs(t *testing.T) {
 	careless := c.client(kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	c.check(careless.ProduceSync(t.Context(), &kgo.Record{Topic: "prices"}).FirstErr())
 
-	changes := c.page("operations/who-changed-what")
+	changes := c.page("operations/monitoring/who-changed-what")
 	c.on(firstController)
 	changes.Await("alter-config", shows("3600000"))
 	c.on(1)
 	changes.Await("reset-offsets", shows(`old="10"`))
 	changes.Await("refused records", shows("prices-0"))
 
-	requests := c.page("operations/request-log")
+	requests := c.page("operations/monitoring/request-log")
 	requests.Once("--add-config")
 	c.write("orders", 0, 10, 11)
 	requests.Await("grep", shows("orders-0"), vary(`(Ms|correlation)=\d+|remote=\S+|software=\S+|TopicID:[^,]+`))

@@ -7,7 +7,7 @@ import "testing"
 func TestRollingRestart(t *testing.T) {
 	c := withThreeControllers(t)
 	c.fillIn("roll $CONNECT", "roll --pause 1ms $CONNECT")
-	page := c.page("operations/rolling-restart")
+	page := c.page("operations/maintenance/rolling-restart")
 	page.Await("doctor")
 	page.Await("roll", vary(`\b10\d\b`)) // it rightly refuses to begin while a voter is slow
 	page.Await("doctor")
@@ -17,7 +17,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	c := started(t, 3)
 	c.createOrders()
 	c.configure(4)
-	page := c.page("operations/growing", sizes, placement)
+	page := c.page("operations/maintenance/add-broker", sizes, placement)
 	page.Once("cluster-id")
 	page.Once("format")
 	page.Once("systemctl start")
@@ -31,7 +31,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page.Await("--verify", shows("Clearing"))
 	c.awaitHealth()
 
-	page = c.page("operations/remove-broker", sizes)
+	page = c.page("operations/maintenance/remove-broker", sizes)
 	page.Once("drain")
 	page.Await("safe stop")
 	page.Once("systemctl stop")
@@ -42,7 +42,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page.Once("--undo")
 	c.awaitHealth()
 
-	page = c.page("operations/balance", sizes)
+	page = c.page("operations/maintenance/balance", sizes)
 	page.Await("--dry-run", shows("Plan"))
 	page.Once("--throttle")
 	page.Await("--dry-run", shows("nothing to do"))
@@ -53,7 +53,7 @@ func TestOneToThree(t *testing.T) {
 	c.quorum = "controller.quorum.voters=1@b1.example.com:9093"
 	c.add(1, combined...)
 	c.create("orders", "1,1,1")
-	page := c.page("operations/one-to-three")
+	page := c.page("operations/maintenance/one-to-three")
 	page.Await("upgrade")
 	c.quorum = "controller.quorum.bootstrap.servers=b1.example.com:9093"
 	c.configure(2, combined...)
@@ -76,7 +76,7 @@ func TestDeletedTopic(t *testing.T) {
 	c := started(t, 3)
 	c.createOrders()
 	c.create("payments", "1:2:3")
-	page := c.page("operations/protect-topics")
+	page := c.page("operations/maintenance/protect-topics")
 	page.Once("retention.ms")
 	page.Once("protected.topics")
 	page.Once("--create")
@@ -91,7 +91,7 @@ func TestDeletedTopic(t *testing.T) {
 		c.settle()
 	}
 	deleteClicks()
-	page = c.page("operations/undelete", vary(`from broker \d`))
+	page = c.page("fix/undelete", vary(`from broker \d`))
 	page.Await("--list", shows("clicks.*complete"))
 	page.Once("--topic clicks")
 	page.Await("get-offsets", shows("clicks:0:10\nclicks:1:7"))
@@ -104,6 +104,6 @@ func TestBackupAndBundle(t *testing.T) {
 	c := started(t, 2, "highwater.metadata.backup.dir=/mnt/backup", "highwater.http.listener=http://$ON:9404",
 		"highwater.server.log.file=/etc/highwater/server.log")
 	c.on(1)
-	c.page("operations/metadata-backup").Once("metadata-backup", vary(`\d{20}-\d{10}`), vary(`node-1-\S+`))
-	c.page("operations/bundle").Once("bundle", vary(`\d{8}-\d{6}`))
+	c.page("operations/quorum/metadata-backup").Once("metadata-backup", vary(`\d{20}-\d{10}`), vary(`node-1-\S+`))
+	c.page("fix/bundle").Once("bundle", vary(`\d{8}-\d{6}`))
 }

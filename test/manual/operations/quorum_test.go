@@ -40,7 +40,7 @@ func withThreeControllers(t *testing.T, brokerProperties ...string) *cluster {
 func TestVoters(t *testing.T) {
 	c := newCluster(t)
 	c.quorum = threeControllers
-	form := c.page("operations/quorum", replication)
+	form := c.page("operations/quorum/form", replication)
 	form.Once("random-uuid")
 	c.configure(101)
 	form.Once("--standalone")
@@ -50,7 +50,7 @@ func TestVoters(t *testing.T) {
 	}
 	c.await(addController)
 
-	page := c.page("operations/add-controller", replication)
+	page := c.page("operations/quorum/add-controller", replication)
 	c.configure(103)
 	page.Once("format")
 	page.Once("systemctl start")
@@ -59,7 +59,7 @@ func TestVoters(t *testing.T) {
 	page.Await("describe", threeVoters)
 	form.Await("describe", threeVoters)
 
-	page = c.page("operations/remove-controller", replication)
+	page = c.page("operations/quorum/remove-controller", replication)
 	page.Await("safe")
 	voters := page.Await("describe", threeVoters)
 	c.fillIn("DIRECTORY_ID", regexp.MustCompile(`(?m)^103\s+(\S+)`).FindStringSubmatch(voters)[1])
@@ -89,7 +89,7 @@ func TestLostQuorum(t *testing.T) {
 		c.await("ls /var/lib/highwater/data/*-checkpoint")
 	}
 	c.stop(101, 1, 2, 3)
-	page := c.page("operations/quorum-loss", replication)
+	page := c.page("fix/quorum-loss", replication)
 	c.on(101)
 	page.Once("for host")
 	page.Once("quorum-recover", vary(`\d+ \d+ \S+Z( best)?`), vary(`offset \d+`)) // any copy may be the best
@@ -128,7 +128,7 @@ func TestLostStaticQuorum(t *testing.T) {
 	c.run("highwater configs $CONNECT --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions")
 	c.awaitHealth()
 
-	page := c.page("operations/dynamic-quorum")
+	page := c.page("operations/quorum/dynamic-quorum")
 	page.Await("upgrade")
 	page.Await("describe", shows("FinalizedVersionLevel: 1"), vary(`Epoch: \d+`))
 	c.quorum = "controller.quorum.bootstrap.servers=b1.example.com:9093,b2.example.com:9093,b3.example.com:9093"

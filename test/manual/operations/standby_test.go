@@ -62,7 +62,7 @@ func (p *pair) follow() {
 }
 
 func (p *pair) guide(name string) *manual.Page {
-	return p.page("operations/"+name, anyLag, anyHolder, vary(`epoch-\d+`))
+	return p.page("operations/standby/"+name, anyLag, anyHolder, vary(`epoch-\d+`))
 }
 
 var (
@@ -74,24 +74,24 @@ var (
 
 func TestStandbySwitch(t *testing.T) {
 	p := newPair(t, peer.Options{})
-	page := p.guide("standby")
+	page := p.guide("set-up")
 	page.Once("follow")
 	page.Await("status", filled)
 
-	page = p.guide("standby-watch")
+	page = p.guide("watch")
 	page.Await("status", filled)
 	page.Await("status")
 	page.Once("echo")
 	page.Await("get-offsets", shows("orders:0:3"))
 
-	page = p.guide("standby-switch")
+	page = p.guide("switch")
 	p.awaitCopy("west")
 	page.Once("switch")
 	p.awaitCopy("east")
 	page.Await("status")
 	page.Once("switch")
 
-	page = p.guide("standby-drill")
+	page = p.guide("drill")
 	p.awaitCopy("west")
 	page.Await("--dry-run")
 	page.Once("--yes")
@@ -108,7 +108,7 @@ func TestStandbySwitch(t *testing.T) {
 	p.awaitCopy("west")
 	page.Await("status")
 
-	page = p.guide("standby-detach")
+	page = p.guide("detach")
 	page.Once("detach")
 	page.Await("status", shows("not part of a pair"))
 }
@@ -117,7 +117,7 @@ func TestStandbyPromotion(t *testing.T) {
 	p := newPair(t, peer.Options{})
 	p.follow()
 	p.nodes.Kill(p.east)
-	page := p.guide("standby-promote")
+	page := p.guide("promote")
 	page.Await("status", fails, refused)
 	page.Once("promote")
 	page.Await("--verbose")
@@ -128,14 +128,14 @@ func TestStandbyPromotion(t *testing.T) {
 	// East gets records of its own, because its operator ignores the page's warning.
 	p.nodes.Kill(p.west)
 	p.nodes.Start(p.east)
-	page = p.guide("standby-waiting")
+	page = p.guide("waiting")
 	page.Await("status", fails, refused)
 	page.Once("promote")
 	page.Await("get-offsets", shows("orders:0:3"))
 	p.produce("east", "d e")
 	p.nodes.Start(p.west)
 
-	page = p.guide("standby-rejoin")
+	page = p.guide("rejoin")
 	page.Await("status", fails, shows("is fenced.* is primary"))
 	page.Once("rejoin", shows("diverged"))
 	page.Await("status", filled)
@@ -200,7 +200,7 @@ func TestStandbyOfKafka(t *testing.T) {
 		t.Skip("starts Kafka")
 	}
 	p := newPair(t, peer.Options{Software: peer.Kafka})
-	page := p.guide("standby-kafka")
+	page := p.guide("kafka")
 	page.Once("follow")
 	p.awaitCopy("west")
 	page.Await("status", filled)

@@ -43,7 +43,7 @@ func TestTieredDivergedGuide(t *testing.T) {
 	c.start(2)
 	doctorSays("leader lacks.*offsets 15-39")
 
-	page := c.page("operations/tiered-storage-diverged")
+	page := c.page("operations/tiered-storage/diverged")
 	page.Await("tiered diverged", fails, shows("15-39"))
 	page.Once("--save", shows("Saved"), vary(`epoch-\d+`))
 	page.Once("recover-records", shows("Wrote 25 records"))

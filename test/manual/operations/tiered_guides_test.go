@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	tieredGuide = "docs/operations/tiered-storage.md"
-	bucketGuide = "docs/operations/tiered-storage-bucket.md"
+	tieredGuide = "docs/operations/tiered-storage/set-up.md"
+	bucketGuide = "docs/operations/tiered-storage/bucket.md"
 )
 
 // startGuideBucket returns the bucket of the guides, and a broker's properties for it. Besides the
@@ -54,7 +54,7 @@ func TestTieredBucketGuide(t *testing.T) {
 	allow := func(statements ...string) {
 		c.check(s3.SetPolicy(`{"Statement": [` + strings.Join(statements, ",") + `]}`))
 	}
-	page := c.page("operations/tiered-storage-bucket")
+	page := c.page("operations/tiered-storage/bucket")
 	allow(objects, kms)
 	page.Once("config check", fails, shows("s3:ListBucket,"), shows("s3:ListBucketMultipartUploads,"))
 	allow(objects, bucket, kms)
@@ -72,7 +72,7 @@ func TestTieredGuides(t *testing.T) {
 	c.check(s3.SetPolicy(policy))
 	c.add(firstController, properties[0])
 	c.add(1, properties...)
-	page := c.page("operations/tiered-storage")
+	page := c.page("operations/tiered-storage/set-up")
 	page.Once("config check")
 
 	// A segment has ten records. The first three segments are older than the local retention.
@@ -89,7 +89,7 @@ func TestTieredGuides(t *testing.T) {
 	page.Await("latest-tiered", shows(":39"))
 	page.Await("earliest-local", shows(":30"))
 
-	page = c.page("operations/tiered-storage-check", sizes)
+	page = c.page("operations/tiered-storage/check", sizes)
 	page.Await("doctor", shows("uploaded through 39"))
 	page.Await("fsck", shows("4 segments, 12 objects"))
 	keys := s3.Contents().Keys
@@ -97,9 +97,9 @@ func TestTieredGuides(t *testing.T) {
 	page.Await("fsck", fails, vary(`clicks-[\w-]{22}/0/\d{20}-[\w-]{22}`))
 
 	// The broker stands in for its own copy.
-	page = c.page("operations/tiered-storage-copy")
+	page = c.page("operations/tiered-storage/copy")
 	c.stop(1)
-	c.configure(1, append(properties, manual.Block(t, "docs/operations/tiered-storage-copy.md", "deletions"))...)
+	c.configure(1, append(properties, manual.Block(t, "docs/operations/tiered-storage/copy.md", "deletions"))...)
 	c.check(s3.SetPolicy(strings.Replace(policy, `"s3:DeleteObject",`, "", 1)))
 	page.Once("config check", shows("This node deletes nothing"))
 	c.start(1)
@@ -109,7 +109,7 @@ func TestTieredGuides(t *testing.T) {
 	c.configure(1, properties...)
 	c.start(1)
 
-	page = c.page("operations/tiered-storage-stop")
+	page = c.page("operations/tiered-storage/stop")
 	page.Once("copy.disable")
 	page.Await("earliest", shows("clicks:0:0"))
 	page.Await("earliest-local", shows(":30"))

@@ -19,9 +19,9 @@ func TestTieredReadsGuide(t *testing.T) {
 	c.add(firstController, properties[0])
 	c.on(1)
 	c.sh.Map("/var/lib/highwater/cache", c.home(1)+"/cache")
-	page := c.page("operations/tiered-storage-reads")
+	page := c.page("operations/tiered-storage/reads")
 	page.Once("mkdir")
-	cache := manual.Block(t, "docs/operations/tiered-storage-reads.md", "cache.class")
+	cache := manual.Block(t, "docs/operations/tiered-storage/reads.md", "cache.class")
 	c.add(1, append(properties, cache, "highwater.http.listener=http://$ON:9404")...)
 	c.sh.Prelude += "\n" + `curl() { command curl "${@/localhost/$ON}"; }`
 

@@ -38,7 +38,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	}
 
 	loseDisk(1)
-	page := c.page("operations/tiered-storage-rebuild")
+	page := c.page("operations/tiered-storage/rebuild")
 	page.Await("--dry-run", fails, shows("no leader"))
 	page.Await("leader-election", shows("Successfully"))
 	c.settle()
@@ -51,7 +51,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	if advice := c.run("highwater doctor $CONNECT --watch 1ms || true"); strings.Contains(advice, "--topic clicks --partition 0") {
 		t.Errorf("doctor advises an empty start:\n%s", advice)
 	}
-	page = c.page("operations/tiered-storage-resume")
+	page = c.page("operations/tiered-storage/resume")
 	page.Await("tiered resume", fails, shows("first lost offset is 40"))
 	page.Once("--offsets all", shows("leads"))
 	page.Await("get-offsets", shows(":40"))
@@ -93,7 +93,7 @@ func TestTieredAdoptGuide(t *testing.T) {
 	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
 	c.settle()
 	c.on(1)
-	page := c.page("operations/tiered-storage-adopt")
+	page := c.page("operations/tiered-storage/adopt")
 	page.Await("tiered rebuild", fails, shows("adopt restores them"), vary(`clicks-\S+:`))
 	page.Once("tiered adopt", shows("Adopted clicks"))
 	page.Await("get-offsets", shows(":41"))

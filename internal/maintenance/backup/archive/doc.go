@@ -10,5 +10,5 @@
 //
 // No two runs write the same name, and no object ever changes. expire.go explains how deletions
 // stay clear of a running backup. Start with store.go, then writer.go and contents.go.
-// docs/format/backup.md describes the objects.
+// docs/contributors/format/backup.md describes the objects.
 package archive
