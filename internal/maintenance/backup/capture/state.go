@@ -24,7 +24,11 @@ func (r *runner) resume() (*archive.State, error) {
 		r.writer.BeginFull()
 	}
 	known := cmp.Or(state.Former, state)
-	r.lastCluster, r.term = cmp.Or(known.Cluster, r.store.Cluster()), max(r.term, known.Term)
+	cluster := cmp.Or(known.Cluster, r.store.Cluster())
+	if cluster != r.lastCluster { // the run follows that switch again, which needs the earlier term
+		r.term = 0
+	}
+	r.lastCluster, r.term = cluster, max(r.term, known.Term)
 	if state.Former != nil {
 		if state.Notices, err = r.compareFormer(state.Former); err != nil {
 			return nil, err
