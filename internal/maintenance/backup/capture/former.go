@@ -9,6 +9,10 @@ import (
 // for those that the source no longer continues. The new point can't have them, because it uses no
 // older object.
 func (r *runner) compareFormer(former *archive.State) ([]backup.Lack, error) {
+	// A full copy is the way out of a store whose old objects can't be read.
+	if err := r.store.FillLastBatches(r.ctx, former); err != nil && r.ctx.Err() == nil {
+		r.o.Log.Warn("could not read the old copies; the full copy may not name each fork", "error", err)
+	}
 	if err := r.adopt(former); err != nil {
 		return nil, err
 	}

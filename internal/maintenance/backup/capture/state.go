@@ -35,6 +35,9 @@ func (r *runner) resume() (*archive.State, error) {
 		}
 		state.Former = nil
 	}
+	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
+		return nil, err
+	}
 	if err := r.adopt(state); err != nil {
 		return nil, err
 	}
@@ -47,9 +50,6 @@ func (r *runner) resume() (*archive.State, error) {
 
 // adopt makes the copies those of a state, and then reads the source's metadata.
 func (r *runner) adopt(state *archive.State) error {
-	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
-		return err
-	}
 	r.dropped, r.deleted, r.notices, r.departed = nil, nil, state.Notices, nil
 	if state.Notices != nil { // otherwise a point has named them
 		r.dropped, r.deleted = state.Dropped, state.Deleted
