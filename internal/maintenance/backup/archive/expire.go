@@ -33,7 +33,7 @@ type Keep struct {
 	// are zero. They need format 2.
 	Hourly, Daily time.Time
 	// Unchecked lets points go although no batch of those that stay has been read. In format 2, it
-	// also gives up those whose needs are unknown.
+	// also goes on if some of their needs are unknown, and gives up old points without a state.
 	Unchecked bool
 }
 

@@ -80,12 +80,7 @@ func (e *expiring) checkRecent(stored serial) error {
 // checkThinned also keeps the last point of an hour or a day, if its first is damaged.
 func (e *expiring) checkThinned() error {
 	for _, first := range slices.Clone(e.Kept) {
-		last := -1
-		for i, l := range e.Points {
-			if l.serial > first.serial && e.keep.samePeriod(first, l) {
-				last = i
-			}
-		}
+		last := e.lastOfPeriod(first)
 		if last < 0 {
 			continue
 		}
@@ -97,11 +92,26 @@ func (e *expiring) checkThinned() error {
 		if !IsLoss(err) {
 			return err
 		}
-		e.Damaged = append(e.Damaged, fmt.Errorf("point %s stays too, because point %s is damaged: %w", spare.ID, first.ID, err))
-		e.Points, e.Kept = slices.Delete(e.Points, last, last+1), append(e.Kept, spare)
+		e.keepSpare(last, fmt.Errorf("point %s stays too, because point %s is damaged: %w", spare.ID, first.ID, err))
 	}
-	slices.SortFunc(e.Kept, bySerial)
 	return nil
+}
+
+// lastOfPeriod returns the index of the last going point of a kept one's hour or day, or -1.
+func (e *expiring) lastOfPeriod(first Listed) int {
+	for i, l := range slices.Backward(e.Points) {
+		if l.serial > first.serial && e.keep.samePeriod(first, l) {
+			return i
+		}
+	}
+	return -1
+}
+
+// keepSpare lets the going point with an index stay.
+func (e *expiring) keepSpare(i int, why error) {
+	e.Damaged, e.Kept = append(e.Damaged, why), append(e.Kept, e.Points[i])
+	e.Points = slices.Delete(e.Points, i, i+1)
+	slices.SortFunc(e.Kept, bySerial)
 }
 
 // compare returns a loss if a point that stays has one which a going point may not share.
@@ -145,24 +155,45 @@ func (e *expiring) markKept(format int) error {
 		return err
 	}
 	if !e.keep.Unchecked || format != NewestFormat {
-		return errors.Join(errUnknownNeeds(format), err)
+		return errors.Join(e.errUnknownNeeds(format), err)
 	}
-	isGivenUp := func(l Listed) bool { return l.serial < e.horizon && e.stateless[l.ID] }
-	for _, l := range e.Kept {
-		if isGivenUp(l) {
-			e.Points = append(e.Points, l)
-			delete(e.needed, l.ID)
+	var givenUp []Listed
+	for _, l := range slices.Clone(e.Kept) {
+		if !e.canGiveUp(l) {
+			continue
 		}
+		if err := e.replace(l); err != nil {
+			return err
+		}
+		givenUp = append(givenUp, l)
+		delete(e.needed, l.ID)
 	}
-	e.Kept = slices.DeleteFunc(e.Kept, isGivenUp)
-	slices.SortFunc(e.Points, bySerial)
+	e.Kept = slices.DeleteFunc(e.Kept, func(l Listed) bool { return slices.Contains(givenUp, l) })
+	e.Points = slices.SortedFunc(slices.Values(append(e.Points, givenUp...)), bySerial)
 	return nil
 }
 
-func errUnknownNeeds(format int) error {
+func (e *expiring) canGiveUp(l Listed) bool { return l.serial < e.horizon && e.stateless[l.ID] }
+
+// replace keeps the last point of the hour or the day whose first one is given up.
+func (e *expiring) replace(first Listed) error {
+	last := e.lastOfPeriod(first)
+	if last < 0 {
+		return nil
+	}
+	spare := e.Points[last]
+	e.keepSpare(last, fmt.Errorf("point %s stays in place of point %s, whose state is lost", spare.ID, first.ID))
+	return unlessLoss(e.markEach([]Listed{spare}))
+}
+
+func (e *expiring) errUnknownNeeds(format int) error {
 	remedy := "choose a --keep that removes that point"
-	if format == NewestFormat {
+	switch {
+	case format != NewestFormat:
+	case slices.ContainsFunc(e.Kept, e.canGiveUp):
 		remedy = "give that point up with --skip-check"
+	default:
+		remedy = "add --skip-check for as long as that point stays"
 	}
 	return errors.New("nothing was removed, because it is unknown what a damaged point needs; put the object back, or " + remedy)
 }

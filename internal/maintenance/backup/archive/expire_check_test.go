@@ -143,3 +143,40 @@ func TestDailyExpiryReadsOneDay(t *testing.T) {
 		s.now = s.now.Add(24*time.Hour - perDay*time.Minute)
 	}
 }
+
+// The state is lost before its day is thinned out, and the operator follows the advice.
+func TestDayOutlastsThePointThatIsGivenUp(t *testing.T) {
+	s, ids, keep := newThinnedStore(t)
+	ctx := t.Context()
+	s.must(s.o.Bucket.Delete(ctx, s.o.Prefix+s.path(states, ids[3])))
+	if _, err := s.Expire(ctx, keep, false); err == nil || !strings.Contains(err.Error(), "--skip-check") {
+		t.Fatal(err)
+	}
+	for _, keep.Unchecked = range []bool{true, false} {
+		if e, err := s.Expire(ctx, keep, false); err != nil || len(e.Kept) != 4 || e.Kept[1].ID != ids[5] {
+			t.Fatalf("%+v, %v", e, err)
+		}
+		s.expectWhole(ids[5])
+	}
+}
+
+// Such a point stays, because a restore may still get most of its records.
+func TestPointWithoutLayerIsNotSaidToBeGivenUp(t *testing.T) {
+	s, ids, keep := newThinnedStore(t)
+	ctx := t.Context()
+	_, err := s.Expire(ctx, keep, false)
+	s.must(err)
+	state, err := s.State(ctx, ids[0])
+	s.must(err)
+	for _, k := range []kind{indexes, lists} {
+		s.must(s.o.Bucket.Delete(ctx, s.o.Prefix+s.path(k, state.Layers[0].Name)))
+	}
+	for range 2 {
+		if _, err := s.Expire(ctx, keep, false); !IsLoss(err) || !strings.Contains(err.Error(), "--skip-check for as long as") {
+			t.Error(err)
+		}
+		if e, err := s.Expire(ctx, Keep{All: keep.All, Daily: keep.Daily, Unchecked: true}, false); err != nil || e.Points != nil {
+			t.Fatalf("%+v, %v", e, err)
+		}
+	}
+}
