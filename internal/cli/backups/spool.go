@@ -13,6 +13,9 @@ const spoolShare = 4
 
 // createSpool returns a temporary file without a name, so that not even a kill leaves it behind.
 func createSpool(size int64) (*os.File, error) {
+	if osfs.InMemory(os.TempDir()) { // its size says nothing about a container's limit
+		return nil, fmt.Errorf("%s is in memory", os.TempDir())
+	}
 	_, free, err := osfs.New(os.TempDir()).Space(".")
 	if err != nil {
 		return nil, err

@@ -30,8 +30,8 @@ type State struct {
 	Skipped []string `json:"Skipped,omitempty"`
 	// Notices has the lacks that name Dropped, until a point has them.
 	Notices []backup.Lack `json:"Notices,omitempty"`
-	// Term is that of the source's pair at the last start of a run, or at the last switch.
-	Term int64 `json:"Term,omitempty"`
+	// Terms has the highest term that the backup has seen of each pair, by the pair's ID.
+	Terms map[string]int64 `json:"Terms,omitempty"`
 	// Copies is the highest Log.Copy so far. The Writer sets it.
 	Copies int64 `json:"Copies,omitempty"`
 	// Checked is the last time that a run has read all objects of a point.

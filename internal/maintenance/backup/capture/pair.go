@@ -51,11 +51,11 @@ func (r *runner) followSwitch(v *view) error {
 	if err != nil {
 		return err
 	}
-	if !succeeds(state, r.lastCluster, r.term) {
+	if !succeeds(state, r.lastCluster, r.terms[state.Pair.String()]) {
 		return fmt.Errorf("the brokers now belong to cluster %s, which has not taken over from %s as its standby: %w", v.cluster, r.lastCluster, errOtherCluster)
 	}
 	r.o.Log.Info("the other cluster of the pair has taken over; going on with it", "cluster", v.cluster, "term", state.Term)
-	r.term, r.lastOffset, r.lastCluster = state.Term, 0, v.cluster
+	r.terms[state.Pair.String()], r.lastOffset, r.lastCluster = state.Term, 0, v.cluster
 	for _, p := range r.partitions {
 		p.forgetProofs()
 	}
@@ -66,7 +66,7 @@ func (r *runner) followSwitch(v *view) error {
 // source that doesn't tell it is backed up all the same.
 func (r *runner) noteTerm() {
 	if state, err := r.pairState(&r.view); err == nil && state.Role == pair.Primary {
-		r.term = max(r.term, state.Term)
+		r.terms[state.Pair.String()] = max(r.terms[state.Pair.String()], state.Term)
 	}
 }
 

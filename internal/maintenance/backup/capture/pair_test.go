@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -18,7 +19,7 @@ import (
 // pairNetwork shows one node as the primary of a pair. That is east in odd terms, and west in even.
 type pairNetwork struct {
 	backup.Network
-	term atomic.Int64
+	term, pairing atomic.Int64
 }
 
 func (n *pairNetwork) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
@@ -30,7 +31,7 @@ func (n *pairNetwork) Request(address string, req kmsg.Request, timeout time.Dur
 		resp.ClusterID = &cluster
 	case *kmsg.DescribeClusterResponse:
 		resp.UnknownTags = kmsg.Tags{}
-		extension.StandbyQuery.SetJSON(&resp.UnknownTags, standby.Answer{Cluster: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{Peer: peer}}})
+		extension.StandbyQuery.SetJSON(&resp.UnknownTags, standby.Answer{Cluster: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{Pair: kafka.UUID{byte(n.pairing.Load())}, Peer: peer}}})
 	}
 	return resp, err
 }
@@ -61,5 +62,18 @@ func TestSwitchOutlastsAFailedPoint(t *testing.T) {
 			t.Errorf("the point is of %s", s.Cluster)
 		}
 		return n == 2
+	})
+}
+
+// A new pair counts its terms from 1 again.
+func TestSwitchInLaterPair(t *testing.T) {
+	f := newFixture(t)
+	network := &pairNetwork{Network: f.Network}
+	network.term.Store(3)
+	f.Network, f.Failed = network, func(err error) { t.Fatal(err) }
+	f.run(func(_ int, s *backup.Summary) bool {
+		network.pairing.Store(1)
+		network.term.Store(2)
+		return s.Cluster == "west"
 	})
 }

@@ -66,7 +66,7 @@ type runner struct {
 	lastOffset  kafka.Offset     // of the source's metadata, also from an earlier run
 	unheard     map[string]bool  // the brokers that have been silent during an attempt
 	lastCluster string           // of the last view or state
-	term        int64            // as in archive.State
+	terms       map[string]int64 // as in archive.State
 	connections map[string]int64 // by address, when they were last counted
 	flights     []*flight
 

@@ -3,6 +3,7 @@ package capture
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,11 +25,8 @@ func (r *runner) resume() (*archive.State, error) {
 		r.writer.BeginFull()
 	}
 	known := cmp.Or(state.Former, state)
-	cluster := cmp.Or(known.Cluster, r.store.Cluster())
-	if cluster != r.lastCluster { // the run follows that switch again, which needs the earlier term
-		r.term = 0
-	}
-	r.lastCluster, r.term = cluster, max(r.term, known.Term)
+	r.lastCluster, r.terms = cmp.Or(known.Cluster, r.store.Cluster()), map[string]int64{}
+	maps.Copy(r.terms, known.Terms)
 	if state.Former != nil {
 		if state.Notices, err = r.compareFormer(state.Former); err != nil {
 			return nil, err
@@ -77,7 +75,7 @@ func idOf(l *backup.Log) kafka.TopicIDPartition {
 // state describes the copies as they are now.
 func (r *runner) state() *archive.State {
 	r.writer.Flush()
-	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Term: r.term, Checked: r.scrubbed}
+	s := &archive.State{FollowsPoint: r.hasPoint, MetadataOffset: r.lastOffset, Transactional: r.transactional, Terms: maps.Clone(r.terms), Checked: r.scrubbed}
 	s.Summary, s.HighestProducer, s.Catalog.Topics = r.summary(), r.highestProducer, r.chosen
 	for _, p := range r.partitions {
 		log, cursor := p.current.describe(p)
