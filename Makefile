@@ -2,7 +2,7 @@
 SHELL := bash
 
 campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
-.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs formats
+.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs site formats
 
 help: ## this text
 	@sed -n 's/^\([a-z-]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
@@ -10,7 +10,7 @@ help: ## this text
 build: ## bin/highwater, static
 	CGO_ENABLED=0 go build -trimpath -o bin/highwater ./cmd/highwater
 
-package: ## archives for Linux and macOS, Debian packages and SHA256SUMS, in dist/
+package: ## archives for Linux and macOS, Debian packages and SHA256SUMS, in dist/; needs Node.js
 	go run ./packaging package
 
 image: ## the minimal container image for amd64 and arm64, in dist/
@@ -41,6 +41,9 @@ console-test: build ## the console in Chromium; SCREENSHOTS=DIR saves every page
 
 console-scale: build ## how long the console's pages take in a large cluster
 	cd web && npm ci && HIGHWATER_BINARY=$(CURDIR)/bin/highwater npm run scale
+
+site: ## the manual as a site with a search, in web/site/dist; needs Node.js
+	cd web && npm ci && npm run site
 
 formats: ## golden values for new stored types and fields; RELEASE=VERSION writes those of a release
 	go test $$(grep -rl --include=formats_test.go pin.Check ./internal ./test | xargs -n1 dirname) -run '^TestFormats$$' -write-formats $(or $(RELEASE),unreleased)

@@ -31,8 +31,12 @@ func text(name string, pairs ...string) []byte {
 // makePackages writes an archive for each build, a Debian package for those for Linux, and
 // SHA256SUMS.
 func makePackages(dir, work string, builds []*build) (made []string, err error) {
+	manual, err := buildSite(work)
+	if err != nil {
+		return nil, err
+	}
 	for _, b := range builds {
-		name, err := makeArchive(dir, b)
+		name, err := makeArchive(dir, b, manual)
 		if err != nil {
 			return made, err
 		}
@@ -40,7 +44,7 @@ func makePackages(dir, work string, builds []*build) (made []string, err error) 
 		if b.os != "linux" {
 			continue
 		}
-		if name, err = makeDeb(dir, work, b); err != nil {
+		if name, err = makeDeb(dir, work, b, manual); err != nil {
 			return made, err
 		}
 		made = append(made, name)
@@ -71,7 +75,7 @@ func licences(dir string) ([]file, error) {
 }
 
 // archive returns the files of a .tar.gz with the layout of a Kafka distribution.
-func archive(b *build) ([]file, error) {
+func archive(b *build, manual site) ([]file, error) {
 	top := "highwater-" + b.version
 	files, err := licences(top)
 	if err != nil {
@@ -96,7 +100,7 @@ func archive(b *build) ([]file, error) {
 		files = append(files, backupUnits(top+"/config", "/opt/highwater", "/opt/highwater/config")...)
 		files = append(files, file{name: top + "/config/backup.env", mode: 0o600, body: text("backup.env", "@ETC@", "/opt/highwater/config")})
 	}
-	return slices.Concat(files, links, shells), nil
+	return slices.Concat(files, links, shells, manual.below(top+"/share/doc/manual")), nil
 }
 
 // backupUnits returns the units of a backup, in dir. etc is the directory of their settings.
@@ -107,8 +111,8 @@ func backupUnits(dir, home, etc string) (units []file) {
 	return units
 }
 
-func makeArchive(dir string, b *build) (string, error) {
-	files, err := archive(b)
+func makeArchive(dir string, b *build, manual site) (string, error) {
+	files, err := archive(b, manual)
 	if err != nil {
 		return "", err
 	}
@@ -125,7 +129,7 @@ func makeArchive(dir string, b *build) (string, error) {
 }
 
 // makeDeb writes a Debian package.
-func makeDeb(dir, work string, b *build) (string, error) {
+func makeDeb(dir, work string, b *build, manual site) (string, error) {
 	root := filepath.Join(work, "deb-"+b.arch)
 	files, err := licences("usr/share/doc/highwater")
 	if err != nil {
@@ -143,7 +147,7 @@ func makeDeb(dir, work string, b *build) (string, error) {
 		file{name: "usr/bin/highwater", body: b.binary, mode: 0o755},
 		file{name: "usr/lib/systemd/system/highwater.service", mode: 0o644, body: text("highwater.service", "@HOME@", "/usr", "@CONFIG@", "/etc/highwater/server.properties")})
 	files = append(files, backupUnits("usr/lib/systemd/system", "/usr", "/etc/highwater")...)
-	if err := writeTree(filepath.Join(root, "tree"), slices.Concat(files, links, shells)); err != nil {
+	if err := writeTree(filepath.Join(root, "tree"), slices.Concat(files, links, shells, manual.below("usr/share/doc/highwater/manual"))); err != nil {
 		return "", err
 	}
 	config := file{name: "server.properties", mode: 0o644, body: text("server.properties",

@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no active controller, so no partition can fail over."
-          action: "Start the stopped controllers, and leave the brokers running. If most controllers have lost their disks, follow docs/fix/quorum-loss.md."
+          action: "Start the stopped controllers, and leave the brokers running. If most controllers have lost their disks, read highwater docs fix/quorum-loss."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/quorum-lost.md
 
       - alert: HighwaterPartitionsOffline
@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has elected a leader that was not in sync. Acknowledged records may be lost."
-          action: "Find the partitions in the active controller's log, and tell their users. See docs/fix/unclean-election.md."
+          action: "Find the partitions in the active controller's log, and tell their users. Read highwater docs fix/unclean-election."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unclean-election.md
 
       - alert: HighwaterBrokerLagging
@@ -145,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Replace it; that needs no restart. See docs/operations/security/replace-certificate.md."
+          action: "Replace it; that needs no restart. Read highwater docs operations/security/replace-certificate."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/certificate-expiring.md
 
   - name: highwater-clients

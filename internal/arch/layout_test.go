@@ -34,6 +34,9 @@ const base = "invariant duration kafka kerr codec config vfs schema record metad
 
 // subjectOf returns the subject of a package below the module's root, or "" if it has none.
 func subjectOf(pkg string) string {
+	if pkg == "docs" { // it only has the manual's pages
+		return "base"
+	}
 	rest, ok := strings.CutPrefix(pkg, "internal/")
 	folder, _, _ := strings.Cut(rest, "/")
 	if _, known := subjects[folder]; ok && known {

@@ -153,3 +153,22 @@ func TestOpeningPages(t *testing.T) {
 		}
 	}
 }
+
+// TestGuidesStandAlone tests that a task needs no page for contributors, and that the cases for
+// older releases stand where an operator reads about upgrades.
+func TestGuidesStandAlone(t *testing.T) {
+	mayLink := regexp.MustCompile(`^docs/(reference/|concepts/performance|move/(differences|compatibility)|start/limits)`)
+	mayNameRelease := regexp.MustCompile(`(grade|performance|performance-methods|reference/agents)\.md$`)
+	release := regexp.MustCompile(`(^|[^.\d])0\.[1-9]\.0\b`)
+	for name, text := range pages(t) {
+		if !isForUsers(name, text) {
+			continue
+		}
+		if strings.Contains(text, "/contributors/") && !mayLink.MatchString(name) {
+			t.Errorf("%s links to a page for contributors; bring the sentence over", name)
+		}
+		if release.MatchString(text) && !mayNameRelease.MatchString(name) {
+			t.Errorf("%s names a release; move that case to docs/operations/maintenance/upgrade.md", name)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/backups"
 	"github.com/highwater/highwater/internal/cli/bundle"
 	"github.com/highwater/highwater/internal/cli/dev"
+	"github.com/highwater/highwater/internal/cli/docs"
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/kubernetes"
@@ -79,6 +80,7 @@ func tasks() []task {
 				{"verify", "read a point through"},
 				{"restore", "restore a cluster, or one topic"},
 				{"expire", "remove old points"},
+				{"upgrade", "give a store the newest format"},
 			}},
 			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true, Commands: []Command{
 				{"follow", "make an empty cluster the standby"},
@@ -148,6 +150,7 @@ func tasks() []task {
 		}},
 		{"This program", []Tool{
 			{Name: "help", Summary: "list every tool, or show the options of one", Run: runHelp, Own: true},
+			{Name: "docs", Summary: "search the manual of this release, or print a page", Run: docs.Run, Own: true},
 			{Name: "version", Summary: "print the version", Run: runVersion, Own: true},
 			{Name: "links", Summary: "create links to this binary with the names of Kafka's tools", Run: runLinks, Own: true},
 			{Name: "completion", Summary: "print the completion script for bash, zsh or fish", Run: runCompletion, Own: true},

@@ -432,7 +432,7 @@ func (r *Report) checkUnknown(name string) {
 		r.mistake(name, name+" has no effect, because "+migrationKey+" is not true.",
 			"To migrate from ZooKeeper, set it to true before the first start; otherwise the controllers begin an empty cluster. After a migration, remove the key.")
 	case protects(name) && (what == "" || strings.HasPrefix(what, "no such")):
-		r.mistake(name, name+" is unknown, so the protection that it asks for is not in force.", "Look up the right key in docs/reference/config.md. If it belongs to a plug-in, replace what that did.")
+		r.mistake(name, name+" is unknown, so the protection that it asks for is not in force.", "Look up the right key with highwater docs reference/config. If it belongs to a plug-in, replace what that did.")
 	case what == "":
 		r.mistake(name, unknown, "If a Kafka plug-in reads it, that feature is lost here. "+wayBack)
 	case strings.HasPrefix(what, "removed") || name == migrationKey:

@@ -71,6 +71,7 @@ func TestArchive(t *testing.T) {
 	m.dir = "/" + filepath.Base(home[0])
 	m.path = m.dir + "/bin/"
 	checkShellFiles(t, filepath.Join(home[0], "share"), "site-functions")
+	checkSite(t, filepath.Join(home[0], "share/doc/manual"))
 
 	id := strings.TrimSpace(m.run("", "kafka-storage.sh", "random-uuid"))
 	m.run("", "kafka-storage.sh", "format", "--standalone", "-t", id, "-c", "config/server.properties")
@@ -93,6 +94,15 @@ func checkBackupUnits(t *testing.T, m *machine) {
 
 // TestDebianPackage runs in a copy of this machine's root directory because the Debian package's
 // scripts need a shell and other programs. Only the package is new there.
+func checkSite(t *testing.T, dir string) {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(dir, "runbooks/disk-full.html"))
+	index, _ := filepath.Glob(filepath.Join(dir, "assets/chunks/@localSearchIndex*")) // the pattern is valid
+	if !strings.Contains(string(page), "<title>A disk is full") || index == nil {
+		t.Errorf("%s lacks the manual's pages or its search: %v", dir, err)
+	}
+}
+
 func TestDebianPackage(t *testing.T) {
 	m := newMachine(t, "")
 	m.root = overlay(t)
@@ -111,6 +121,7 @@ func TestDebianPackage(t *testing.T) {
 	m.run("", "dpkg", "--install", "/highwater.deb")
 
 	checkShellFiles(t, filepath.Join(m.root, "usr/share"), "vendor-completions")
+	checkSite(t, filepath.Join(m.root, "usr/share/doc/highwater/manual"))
 	for line, want := range map[string]string{
 		"highwater topi":                 "topics",
 		"kafka-topics.sh --list --boot":  "--bootstrap-server",

@@ -5,16 +5,18 @@ import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import axe from "axe-core";
-import { type Browser, chromium, type Page } from "playwright-core";
+import type { Page } from "playwright-core";
+import { closeBrowser, faults } from "./browser";
+
+export { open, see } from "./browser";
 
 const binary = process.env.HIGHWATER_BINARY ?? assert.fail("set HIGHWATER_BINARY, or use make console-test");
 const scratch = mkdtempSync(join(tmpdir(), "highwater-console-"));
 const children: ChildProcess[] = [];
-let browser: Browser | undefined;
 
 /** Text that a browser would run if the console took it for HTML. */
 export const hostile = "<img src=x onerror=alert(1)><b>bold</b>";
@@ -77,34 +79,11 @@ export async function stop(child: ChildProcess, signal: NodeJS.Signals = "SIGTER
 }
 
 export async function cleanUp() {
-  await browser?.close();
+  await closeBrowser();
   // A client would wait for a cluster that a test has killed. Only dev must stop its nodes.
   for (const child of children.reverse()) await stop(child, child.spawnargs[1] === "dev" ? "SIGTERM" : "SIGKILL");
   rmSync(scratch, { recursive: true });
 }
-
-const faults = new WeakMap<Page, string[]>();
-
-export async function open(url: string): Promise<Page> {
-  const found = process.env.PATH?.split(delimiter)
-    .flatMap((dir) => [join(dir, "chromium"), join(dir, "google-chrome")])
-    .find(existsSync);
-  browser ??= await chromium.launch({
-    executablePath: found ?? assert.fail("install chromium"),
-    args: ["--disable-gpu", "--disable-quic"],
-  });
-  const page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
-  const seen: string[] = [];
-  faults.set(page, seen);
-  page.setDefaultTimeout(90_000); // the machine may be busy
-  page.on("pageerror", (error) => seen.push(`${error.stack}`));
-  page.on("console", (message) => /Content Security Policy/.test(message.text()) && seen.push(message.text()));
-  page.on("request", (request) => request.url().startsWith(new URL(url).origin) || seen.push(`a request to ${request.url()}`));
-  await page.goto(url);
-  return page;
-}
-
-export const see = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 
 /** Checks that the page, as it is now, doesn't say this. */
 export async function lacks(page: Page, text: RegExp) {

@@ -11,7 +11,7 @@ import (
 func (t *configsTool) warnOfUnguarded(added []client.Property) {
 	for _, p := range added {
 		if config.UnknownOwnKey(p.Key) {
-			t.Env.Errorf("Warning: %s is unknown, and has no effect. Look up the key in docs/reference/config.md.", p.Key)
+			t.Env.Errorf("Warning: %s is unknown, and has no effect. Look up the key with highwater docs reference/config.", p.Key)
 		}
 		if p.Key != safeguard.ProtectedTopicsKey || t.admin.OnControllers { // they list no topics
 			continue

@@ -142,7 +142,7 @@ func (f *finisher) checkCertificates(members []member) error {
 	switch {
 	case len(untrusted) > 0:
 		return refuse("ca.crt in tls.secret doesn't trust the certificate of pod %s, so restarted nodes couldn't talk to the others; "+
-			"change the authority in the three steps of docs/operations/kubernetes/security.md, or accept an interruption with upgrade.restart=%s", untrusted[0].Name, allAtOnce)
+			"change the authority in the three steps of highwater docs operations/kubernetes/security, or accept an interruption with upgrade.restart=%s", untrusted[0].Name, allAtOnce)
 	case unknown:
 		return fmt.Errorf("the certificate of pod %s has expired, but not all pods answer; upgrade.restart=%s restarts them anyway", expired[0].Name, allAtOnce)
 	}

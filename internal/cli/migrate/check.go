@@ -207,7 +207,7 @@ func (k *checker) checkTopicConfigs(image *metadata.Image) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(topics)) {
 		k.note("Highwater doesn't accept %s as it is set for %s, such as %s. The copy keeps it, and it blocks no other change. "+
-			"But it can't be set again, also not for a new topic. docs/reference/kafka-settings.md says what Highwater's brokers do with it", key, tool.Many(len(topics[key]), "topic"), topics[key][0])
+			"But it can't be set again, also not for a new topic. highwater docs reference/kafka-settings says what Highwater's brokers do with it", key, tool.Many(len(topics[key]), "topic"), topics[key][0])
 	}
 }
 

@@ -92,7 +92,7 @@ func (k *checker) examine(b zktree.Broker) (e examined) {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		e.add(false, "the controllers may not read the settings, so these are unchecked. They need ClusterAction there, and this check DescribeConfigs. "+
 			"inter.broker.protocol.version must be 3.6 to 3.9, and the same on all brokers. "+
-			"Copy the settings that docs/reference/migration-settings.md lists")
+			"Copy the settings that highwater docs reference/migration-settings lists")
 	case err != nil:
 		e.add(true, "the controller's requests to the listener %s would fail: %v", listener, err)
 	default:

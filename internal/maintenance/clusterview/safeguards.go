@@ -172,7 +172,7 @@ func (s Reader) UnknownDefaults() []Notice {
 	}
 	slices.Sort(names)
 	var all notices
-	all.suspect(names, "Configs that have no effect, because their keys are unknown", "Look up the keys in docs/reference/config.md. "+
+	all.suspect(names, "Configs that have no effect, because their keys are unknown", "Look up the keys with highwater docs reference/config. "+
 		"Delete the wrong ones with kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config KEY.")
 	return all
 }

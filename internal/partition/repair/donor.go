@@ -17,7 +17,7 @@ import (
 type Refusals map[kafka.BrokerID]kafka.Offset
 
 // acceptOne is the way out if no replica can be a donor.
-const acceptOne = "if this lasts, restore one replica from a backup, or accept one as it is; see docs/runbooks/records-damaged.md"
+const acceptOne = "if this lasts, restore one replica from a backup, or accept one as it is; see highwater docs runbooks/records-damaged"
 
 // findDonor returns the first holder that is a donor, or why there is none.
 func (q *inquiry) findDonor() (kafka.BrokerID, error) {

@@ -1,4 +1,4 @@
-# Stands in for the hosts of docs/operations/production.md. Each is a directory below $HOSTS, named
+# Stands in for the hosts of docs/start/production.md. Each is a directory below $HOSTS, named
 # after its loopback address. There are no users, packages or services.
 
 # ssh runs a command in the host's directory. The test has made the page's paths relative.

@@ -1,0 +1,10 @@
+// Package docs embeds the manual's pages for users, so that highwater docs can print them.
+package docs
+
+import "embed"
+
+// Pages has the seven parts, and the pointers to pages that have moved.
+//
+//go:embed README.md config.md containers.md
+//go:embed start concepts applications move operations fix runbooks reference
+var Pages embed.FS
