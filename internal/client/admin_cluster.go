@@ -1,7 +1,9 @@
 package client
 
 import (
+	"context"
 	"sort"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -41,6 +43,27 @@ func (a *Admin) DescribeCluster(fenced bool) (*kmsg.DescribeClusterResponse, err
 	}
 	sort.Slice(resp.Brokers, func(i, j int) bool { return resp.Brokers[i].NodeID < resp.Brokers[j].NodeID })
 	return resp, nil
+}
+
+// PeekClusterID returns the id of the cluster that this client acts on, or "" if it can't be had
+// within limit. It asks for Metadata, which a standby answers with its primary's id unless the
+// client is local. Each bootstrap node is asked once, in the order of all other calls. A silent one
+// is not passed over, because it may answer those calls, and be of another cluster.
+func (a *Admin) PeekClusterID(limit time.Duration) string {
+	ctx, cancel := context.WithTimeout(a.Context, min(limit, a.Config.Duration("request.timeout.ms")))
+	defer cancel()
+	for _, seed := range a.seeds {
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{}
+		resp, err := req.RequestWith(ctx, seed)
+		if err == nil && resp.ClusterID != nil {
+			return *resp.ClusterID
+		}
+		if err == nil || ctx.Err() != nil || FinalError(err) != nil {
+			break
+		}
+	}
+	return ""
 }
 
 // QuorumState is the relevant partition of a DescribeQuorum response.
