@@ -196,7 +196,7 @@ func (c *clusterRestore) printNextSteps() {
 	}
 	connect := "--bootstrap-server " + strings.Join(c.bootstrap, ",")
 	if c.Has(c.brokers.config) {
-		connect += " --command-config " + c.text(c.brokers.config)
+		connect += " --command-config " + tool.ShellWord(c.text(c.brokers.config))
 	}
 	c.Env.Println("Retention and compaction are off, so that old records don't expire at once. Check the topics' retention, and confirm it before the disks fill up:")
 	c.Env.Printf("  highwater configs %s --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions\n", connect)

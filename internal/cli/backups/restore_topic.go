@@ -175,9 +175,6 @@ func (t *topicRestore) printRelease() {
 	t.Env.Println("  " + t.commandFor("configs", args...))
 }
 
-// plainWord matches a word that a shell takes without quotes.
-var plainWord = regexp.MustCompile(`^[\w.,:=/-]+$`)
-
 // commandFor returns a command about the new topic, with the operator's own way to the cluster.
 func (t *topicRestore) commandFor(name string, args ...string) string {
 	words, topic := []string{"highwater", name, "--bootstrap-server", strings.Join(t.bootstrap, ",")}, t.as
@@ -189,9 +186,7 @@ func (t *topicRestore) commandFor(name string, args ...string) string {
 	}
 	words = append(append(words, "--topic", topic), args...)
 	for i, word := range words {
-		if !plainWord.MatchString(word) {
-			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
+		words[i] = tool.ShellWord(word)
 	}
 	return strings.Join(words, " ")
 }

@@ -81,3 +81,12 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
+
+// ShellWord quotes a word, unless a shell takes it as it is.
+func ShellWord(word string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.,:=/-"
+	if word != "" && strings.Trim(word, plain) == "" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
