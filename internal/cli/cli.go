@@ -86,7 +86,15 @@ func Main(argv []string) int {
 		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, stream{os.Stderr, signals}},
 		Context: signals.ctx, Stoppable: signals.stoppable, OnService: signals.service,
 	}
-	e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
+	if d := defaultsFor(t, argv); d.servers == "" {
+		e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
+	} else if err := d.apply(e, t); err != nil {
+		e.Errorf("highwater %s: %v", t.Name, err)
+		if t.Own {
+			return 2 // 1 would be an answer, such as "not safe"
+		}
+		return 1
+	}
 	status := e.Run(t.Run)
 	if status == 0 && signals.hungUp() {
 		// Nobody has asked for this stop. After 0, systemd would leave the service down.

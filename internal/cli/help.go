@@ -75,6 +75,8 @@ func listTools(e *tool.Env) {
 		}
 	}
 	e.Println("\n* Only in Highwater. `highwater links DIR` gives the others Kafka's names, such as kafka-topics.sh.")
+	e.Printf("%s and %s are the defaults of --bootstrap-server\n", tool.ServersVariable, tool.ConfigVariable)
+	e.Println("and --command-config. Tools that are called by Kafka's names ignore them.")
 	e.Println("`highwater help TOOL [COMMAND]` shows the options:\n\n  highwater help standby promote")
 }
 

@@ -33,7 +33,15 @@ Kafka's tools have Kafka's options, output and exit status.
 prints the options of one tool.
 `
 
-const manualTail = `.SH FILES
+const manualTail = `.SH ENVIRONMENT
+Tools that are called by Kafka's names ignore these:
+.TP
+.B HIGHWATER_BOOTSTRAP_SERVER
+The servers of a command that names none.
+.TP
+.B HIGHWATER_COMMAND_CONFIG
+The client file for those servers, if the command names none.
+.SH FILES
 The Debian package uses these:
 .TP
 .I /etc/highwater/server.properties

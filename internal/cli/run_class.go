@@ -113,6 +113,9 @@ options:
 		return 1
 	}
 	if daemon {
+		if _, connects := connectors()[command]; connects {
+			command = "kafka-" + command // Kafka's name keeps the defaults of the environment out
+		}
 		return serve.StartDaemon(e, name+".out", append([]string{command}, args...))
 	}
 	inner := *e

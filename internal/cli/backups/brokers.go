@@ -33,7 +33,7 @@ const reachTimeout = 20 * time.Second
 func newBrokers(c *command, help string) *brokers {
 	return &brokers{
 		c:       c,
-		servers: c.Value("bootstrap-server", "host:port,…", "REQUIRED: "+help),
+		servers: c.Value("bootstrap-server", "host:port,…", "REQUIRED: "+help+" The default is $"+tool.ServersVariable+"."),
 		config:  c.Value("command-config", "file", "Properties of the client, for example for TLS and SASL."),
 	}
 }
@@ -43,7 +43,7 @@ func newBrokers(c *command, help string) *brokers {
 func (b *brokers) read(log *slog.Logger) (err error) {
 	servers := strings.Fields(strings.ReplaceAll(b.c.text(b.servers), ",", " "))
 	if len(servers) == 0 {
-		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker)
+		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker + tool.OrSetVariables)
 	}
 	if b.bootstrap, err = clientconf.Addresses("--bootstrap-server", servers); err != nil {
 		return err

@@ -41,7 +41,7 @@ func RunISRChanges(e *tool.Env) int {
 
 func isrChanges(e *tool.Env) error {
 	t := tool.NewCommandLine(e)
-	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "The brokers.")
+	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "The brokers. The default is $"+tool.ServersVariable+".")
 	controllers := t.Value("bootstrap-controller", "host:port,…", "The controllers.")
 	config := t.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	topic := t.Value("topic", "regex", "The topics to watch. Can be repeated.").Default(".*")
@@ -55,6 +55,9 @@ func isrChanges(e *tool.Env) error {
 	}
 	if t.Has(zookeeper) {
 		return errors.New("there is no ZooKeeper; name a broker with --bootstrap-server")
+	}
+	if t.CountGiven(brokers, controllers) == 0 {
+		e.Hint = "Name a broker with --bootstrap-server" + tool.OrSetVariables + "."
 	}
 	if err := t.ExactlyOne(brokers, controllers); err != nil {
 		return err

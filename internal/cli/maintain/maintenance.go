@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,7 +43,7 @@ type maintenance struct {
 
 func newMaintenance(e *tool.Env) *maintenance {
 	m := &maintenance{CommandLine: tool.NewCommandLine(e)}
-	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster.")
+	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster. The default is $"+tool.ServersVariable+".")
 	m.commandConfig = m.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	m.verbose = m.Flag("verbose", "Don't shorten long lists.")
 	return m
@@ -93,7 +94,7 @@ func (m *maintenance) connect() error {
 		return err
 	}
 	if servers == "" {
-		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker)
+		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker + tool.OrSetVariables)
 	}
 	props, err := m.BootstrapProps(m.commandConfig, "bootstrap.servers", servers)
 	if err != nil {
@@ -104,6 +105,19 @@ func (m *maintenance) connect() error {
 		return fmt.Errorf("%w; check --bootstrap-server and, for TLS or SASL, --command-config", err)
 	}
 	return err
+}
+
+// connectOptions returns the connection of a command that is printed for the operator to copy.
+// While there are default servers, an unset $CONNECT could send that command to another cluster.
+func (m *maintenance) connectOptions() string {
+	if os.Getenv(tool.ServersVariable) == "" {
+		return "$CONNECT"
+	}
+	options := "--bootstrap-server " + tool.ShellWord(m.All(m.bootstrap)[0])
+	for _, file := range m.All(m.commandConfig) {
+		options += " --command-config " + tool.ShellWord(file)
+	}
+	return options
 }
 
 var errNoBroker = errors.New("no broker answers")

@@ -128,3 +128,17 @@ func TestMetadataBackupOfUnknownNode(t *testing.T) {
 		t.Errorf("status %d: %s", status, out)
 	}
 }
+
+func TestConnectOptions(t *testing.T) {
+	f := func(variable, want string, args ...string) {
+		t.Helper()
+		t.Setenv(tool.ServersVariable, variable)
+		m := newMaintenance(&tool.Env{Args: args})
+		if err := m.Parse(); err != nil || m.connectOptions() != want {
+			t.Errorf("%q: %s, %v", args, m.connectOptions(), err)
+		}
+	}
+	f("", "$CONNECT", "--bootstrap-server", "west:1")
+	f("east:1", "--bootstrap-server west:1,west:2", "--bootstrap-server", "west:1,west:2")
+	f("east:1", `--bootstrap-server east:1 --command-config '/my files/it'\''s'`, "--bootstrap-server", "east:1", "--command-config=/my files/it's")
+}

@@ -326,7 +326,7 @@ func (t *tieredTool) readCatalog() error {
 	for _, p := range t.named(kafka.RemoteLogMetadata).Partitions {
 		parts = append(parts, kafka.TopicPartition{Topic: kafka.RemoteLogMetadata, Partition: p.Partition})
 		if p.Leader < 0 {
-			elections = append(elections, fmt.Sprintf("highwater leader-election $CONNECT --election-type unclean --topic %s --partition %d", kafka.RemoteLogMetadata, p.Partition))
+			elections = append(elections, fmt.Sprintf("highwater leader-election %s --election-type unclean --topic %s --partition %d", t.connectOptions(), kafka.RemoteLogMetadata, p.Partition))
 		}
 	}
 	t.catalogParts = int32(len(parts))

@@ -153,6 +153,16 @@ func (a *CommandLine) CountGiven(options ...*Option) (n int) {
 // LocalBroker is the broker used by read-only commands if --bootstrap-server is missing.
 const LocalBroker = "localhost:9092"
 
+// These variables hold the defaults of --bootstrap-server and --command-config. Package cli adds
+// them to a tool's arguments.
+const (
+	ServersVariable = "HIGHWATER_BOOTSTRAP_SERVER"
+	ConfigVariable  = "HIGHWATER_COMMAND_CONFIG"
+)
+
+// OrSetVariables ends the error of our own tools for a missing --bootstrap-server.
+const OrSetVariables = ", or set " + ServersVariable + " (and " + ConfigVariable + " for TLS or SASL)"
+
 // AdminOf creates an admin client from the options that all tools with sub-commands share.
 func AdminOf(e *Env, config, servers, controllers string) (*client.Admin, error) {
 	var props []client.Property

@@ -88,6 +88,8 @@ func TestFull(t *testing.T) {
 	const broker = node + "KAFKA_PROCESS_ROLES=broker KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:9092 "
 	configured(t, broker, "log.dirs=/var/lib/kafka/data", "listeners=PLAINTEXT://0.0.0.0:9092", "offsets.topic.replication.factor")
 	configured(t, broker+"KAFKA_LOG_DIRS=/data", "log.dirs=/data")
+	configured(t, broker+"HIGHWATER_BOOTSTRAP_SERVER=b:9092 HIGHWATER_COMMAND_CONFIG=/f", // the tools' defaults
+		"highwater.bootstrap.server", "bootstrap.server", "highwater.command.config", "command.config")
 	configured(t, broker+"KAFKA_LOG_DIR=/data", "log.dirs")
 	configured(t, broker+"KAFKA_LOG_DIR=/data /var/lib/kafka/data/meta.properties=", "log.dirs=/var/lib/kafka/data")
 	configured(t, broker+"KAFKA_LOG_DIR=/data /var/lib/kafka/data/meta.properties= /data/meta.properties=", "log.dirs")
