@@ -78,7 +78,9 @@ func (s *Shell) Run(t testing.TB, command string) (output string, status int) {
 	defer cancel()
 	bash := exec.CommandContext(ctx, "bash", "-c", standIns+translate(s.Prelude+"\n"+command, s.toTest))
 	bash.Dir, bash.WaitDelay = s.Dir, wait.Patience
-	bash.Env = slices.Concat(os.Environ(), []string{"PATH=" + s.Dir + ":" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}, s.Env)
+	// The developer's own cluster must not become the default of a page's commands.
+	noDefaults := []string{"HIGHWATER_BOOTSTRAP_SERVER=", "HIGHWATER_COMMAND_CONFIG="}
+	bash.Env = slices.Concat(os.Environ(), noDefaults, []string{"PATH=" + s.Dir + ":" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}, s.Env)
 	out, err := bash.CombinedOutput()
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
 		t.Fatalf("%s: %v\n%s", command, err, out)
