@@ -231,7 +231,8 @@ func (m terminal) run(command string) (status int, stdout, stderr string) {
 	c := exec.CommandContext(m.t.Context(), os.Args[0], "-test.run=^TestMainProcess$")
 	c.Env = append(os.Environ(), mainVariable+"="+command, tool.ServersVariable+"="+m.servers, tool.ConfigVariable+"="+m.file)
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(m.input), &out, &errs
-	if err := c.Run(); c.ProcessState == nil {
+	err := c.Run()
+	if c.ProcessState == nil {
 		m.t.Fatal(err)
 	}
 	return c.ProcessState.ExitCode(), out.String(), errs.String()
@@ -275,7 +276,8 @@ func TestDefaultServers(t *testing.T) {
 	m.succeeds("highwater metadata-quorum describe --status", eastID, "")
 
 	m.succeeds("highwater topics --create --topic other --bootstrap-server "+other.Addr, "Created topic other.", "")
-	if other.Settle(); other.Image().Topic("other") == nil {
+	other.Settle()
+	if other.Image().Topic("other") == nil {
 		t.Error("the option has not won")
 	}
 	for _, name := range []string{"kafka-topics.sh", "/bin/kafka-topics", "highwater kafka-topics.sh", "kafka-run-class.sh kafka.admin.TopicCommand"} {
