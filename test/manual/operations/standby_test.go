@@ -141,7 +141,7 @@ func TestStandbyPromotion(t *testing.T) {
 	page.Await("status", filled)
 
 	p.run("highwater recover-records --bootstrap-server east:9092 /var/lib/highwater/data 2>&1 | grep 'name only the primary'")
-	page = p.guide("recover-records")
+	page = p.page("fix/recover-records", anyLag, anyHolder, vary(`epoch-\d+`))
 	page.Once("mkdir")
 	page.Once("tar")
 	page.Await("--print", shows(`(?s)"d".*"e"`))
@@ -157,7 +157,7 @@ func TestRewindGroups(t *testing.T) {
 	p.nodes.Kill(p.east)
 	p.await("highwater standby promote $CONNECT --leave-out orders")
 	p.commit("west", 3)
-	page := p.guide("rewind-groups")
+	page := p.page("fix/rewind-groups", anyLag, anyHolder, vary(`epoch-\d+`))
 	page.Once("rewind-groups", shows("Moved billing"))
 	page.Await("--describe", shows(`orders +0 +1 `))
 	page.Once("--before", fails)
