@@ -204,9 +204,9 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
 		"A [standby](../../operations/standby/set-up.md) deletes a topic, and keeps it.": "recovered",
-		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).": "cut-rest",
-		"A new primary moves a log start.":                                     "deleted-after",
-		"A standby's leader truncates its log.":                                "save",
+		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).":           "cut-rest",
+		"A new primary moves a log start.":                                               "deleted-after",
+		"A standby's leader truncates its log.":                                          "save",
 	}
 	fixture.CompareRows(t, "contributors/internals/deletions.md", deletions, "A standby")
 	for row, name := range deletions {

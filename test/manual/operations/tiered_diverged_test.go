@@ -52,7 +52,9 @@ func TestTieredDivergedGuide(t *testing.T) {
 	c.awaitHealth()
 
 	keys := s3.Contents().Keys
-	s3.Lose(keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".indexes") })])
+	indexes := keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".indexes") })]
+	s3.Lose(indexes)
+	s3.Lose(strings.TrimSuffix(indexes, ".indexes") + ".log")
 	doctorSays("neither in the store nor on its disk.*offsets 0-9")
 	c.run("highwater skip-lost $CONNECT --topic clicks --partition 0 --offsets 0-9 --yes")
 	c.awaitHealth()
