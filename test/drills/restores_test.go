@@ -4,6 +4,7 @@ package drills
 
 import (
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 
@@ -90,8 +91,13 @@ func (c *cluster) checkRestore() {
 	if len(commands) == 0 {
 		c.t.Fatalf("%s has no commands that check the result", restoreGuide)
 	}
+	binary, err := peer.Binary()
+	c.must(err)
 	for _, command := range commands {
-		words := strings.Fields(strings.ReplaceAll(command[1], "$CONNECT", "--bootstrap-server "+c.bootstrap()))
-		wait.For(c.t, command[0], func() error { return peer.Tool(peer.Highwater, words[0], words[1:]...).Run() })
+		wait.For(c.t, command[0], func() error {
+			tool := exec.Command(binary, strings.Fields(command[1])...)
+			tool.Env = append(os.Environ(), "HIGHWATER_BOOTSTRAP_SERVER="+c.bootstrap(), "HIGHWATER_COMMAND_CONFIG=")
+			return tool.Run()
+		})
 	}
 }

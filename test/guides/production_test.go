@@ -53,10 +53,10 @@ func TestProduction(t *testing.T) {
 	page.Once("promtool", manual.Shows(`SUCCESS: \d\d rules found`), manual.Vary(`\d\d rules`))
 	page.Done()
 
-	s.await("highwater topics $CONNECT --describe --topic orders", `ReplicationFactor: 3.*min.insync.replicas=2`)
-	s.await("! highwater topics ${CONNECT/admin/shop} --create --topic other", `Authorization failed`)
+	s.await("highwater topics --describe --topic orders", `ReplicationFactor: 3.*min.insync.replicas=2`)
+	s.await("! highwater topics --command-config shop.properties --create --topic other", `Authorization failed`)
 	s.await(`sed 's/password="/&x/' admin.properties > wrong.properties
-		! highwater topics ${CONNECT/admin/wrong} --list`, `Authentication failed`)
+		! highwater topics --command-config wrong.properties --list`, `Authentication failed`)
 }
 
 // site is the operator's machine and the six hosts.

@@ -14,7 +14,7 @@
 //
 //	sh := manual.NewShell(t)
 //	sh.Map("b1.example.com:9092", node.Addr())
-//	sh.Prelude = `CONNECT="--bootstrap-server b1.example.com:9092"`
+//	sh.Prelude = `export HIGHWATER_BOOTSTRAP_SERVER=b1.example.com:9092`
 //	page := sh.Open(t, "docs/runbooks/node-down.md")
 //	page.Await("doctor", manual.Shows("Nothing listens"), manual.Status(1))
 //	page.Once("--alter")
@@ -26,7 +26,8 @@
 //
 // The comparison ignores empty lines, the width of blanks, Kafka's ids of 22 characters, UUIDs,
 // dates, times and durations such as 2.5s. Every other word and number must be the same, unless the
-// test names it with Vary or VaryColumns.
+// test names it with Vary or VaryColumns. A tool's line "Using cluster" counts only if the page
+// shows it.
 //
 // # Writing the output
 //

@@ -71,6 +71,17 @@ var alwaysVarying = []*regexp.Regexp{
 	regexp.MustCompile(`\b(\d+(\.\d+)?(h|ms|m|s|µs|ns))+\b`),                                  // a duration
 }
 
+// usingCluster is the line with which a tool names its default cluster.
+var usingCluster = regexp.MustCompile(`(?m)^Using (cluster \S+|the cluster) at .* \(HIGHWATER_BOOTSTRAP_SERVER\)\.\n`)
+
+// withoutCluster removes that line from an output, unless the page shows it.
+func withoutCluster(output, shown string) string {
+	if usingCluster.MatchString(shown + "\n") {
+		return output
+	}
+	return usingCluster.ReplaceAllString(output, "")
+}
+
 // matches reports whether the page shows this output.
 func (e expectation) matches(output, shown string) bool {
 	for _, aside := range asides {

@@ -113,6 +113,7 @@ func (p *Page) take(part string) int {
 // check compares the result of step i with the page, or writes it there.
 func (p *Page) check(i int, output string, status int, options []Option) error {
 	s, e := p.steps[i], expect(p.options, options)
+	output = withoutCluster(output, s.output)
 	problem := e.unmet(output, status)
 	if problem == "" {
 		if e.matches(output, s.output) {

@@ -34,7 +34,7 @@ func TestTakeoverGuide(t *testing.T) {
 	const path = "docs/move/takeover.md"
 	s := newSetup(t, 3, peer.Options{})
 	s.on(2)
-	s.sh.Prelude = Block(t, path, "CONNECT=") + "cd /etc/highwater"
+	s.sh.Prelude = Block(t, path, "HIGHWATER_BOOTSTRAP_SERVER=") + "cd /etc/highwater"
 	s.Start(s.ByID(1, 3)...)
 	s.Start(s.runAs(2, peer.Existing{Software: peer.Kafka}))
 	s.createOrders()

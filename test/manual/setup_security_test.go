@@ -24,7 +24,7 @@ func TestSecurityGuides(t *testing.T) {
 	s.setQuota()
 	s.replaceCertificate()
 
-	s.sh.Must(t, "highwater configs $CONNECT --alter --user node-a --add-config 'SCRAM-SHA-512=[password=old]'")
+	s.sh.Must(t, "highwater configs --alter --user node-a --add-config 'SCRAM-SHA-512=[password=old]'")
 	page := s.sh.Open(t, "docs/operations/security/broker-password.md")
 	page.Once("openssl")
 	page.Once("--add-config")
@@ -58,7 +58,7 @@ func (s *setup) turnOnLogins() {
 	page.Await("wrong.properties --list", Status(1), Shows("Authentication failed"))
 	page.Done()
 	awaitLogOf(t, s.Node(1), "Failed authentication")
-	s.sh.Prelude = Block(t, aclGuide, "CONNECT=")
+	s.sh.Prelude = Block(t, aclGuide, "HIGHWATER_BOOTSTRAP_SERVER=")
 }
 
 func (s *setup) secureNodes() {
@@ -94,7 +94,7 @@ func (s *setup) useToken() {
 	s.sh.Must(s.t, writeCommand("token", output)+writeCommand("login", Block(s.t, tokensGuide, "tokenauth"))+`
 		read -r id hmac _ < <(grep == token)
 		sed "s,TOKENID,$id,; s,\"HMAC\",\"$hmac\"," login | cat shop.properties - > job.properties`)
-	repeatUntilOK(s.t, s.sh, "highwater topics ${CONNECT/admin/job} --list | grep orders")
+	repeatUntilOK(s.t, s.sh, "highwater topics --command-config job.properties --list | grep orders")
 }
 
 func (s *setup) setQuota() {

@@ -40,7 +40,7 @@ func newSetup(t *testing.T, nodes int, o peer.Options) *setup {
 			s.sh.Map(host+port, address+":"+s.freePort())
 		}
 	}
-	s.sh.Prelude = `CONNECT="--bootstrap-server ` + strings.Join(servers, ",") + `"`
+	s.sh.Prelude = "export HIGHWATER_BOOTSTRAP_SERVER=" + strings.Join(servers, ",")
 	s.on(1)
 	return s
 }
@@ -89,14 +89,14 @@ func (s *setup) roll() {
 
 func (s *setup) inSync() {
 	s.t.Helper()
-	repeatUntilOK(s.t, s.sh, "highwater doctor $CONNECT")
+	repeatUntilOK(s.t, s.sh, "highwater doctor")
 }
 
 // createOrders creates the topic of the guides, with one partition and one record.
 func (s *setup) createOrders() {
 	s.t.Helper()
-	repeatUntilOK(s.t, s.sh, "highwater topics $CONNECT --create --if-not-exists --topic orders --partitions 1")
-	s.sh.Must(s.t, "echo Hello | highwater console-producer $CONNECT --topic orders --sync")
+	repeatUntilOK(s.t, s.sh, "highwater topics --create --if-not-exists --topic orders --partitions 1")
+	s.sh.Must(s.t, "echo Hello | highwater console-producer --topic orders --sync")
 }
 
 // repeatUntilOK repeats a command until its exit status is 0.

@@ -28,7 +28,7 @@ type Shell struct {
 
 // standIns keep a page's commands from acting on the test's machine. A Prelude may replace them.
 const standIns = `
-sudo() { if [ "$1" = -u ]; then shift 2; fi; "$@"; }
+sudo() { [[ $1 != --preserve-env=* ]] || shift; if [ "$1" = -u ]; then shift 2; fi; "$@"; }
 systemctl() { echo "the test must stand in for systemctl" >&2; return 127; }
 ssh() { echo "the test must stand in for ssh" >&2; return 127; }
 `

@@ -22,7 +22,7 @@ func TestQuickStart(t *testing.T) {
 	sh := NewShell(t)
 	sh.Map("127.0.0.1:9092", fmt.Sprint("127.0.0.1:", ports[0]))
 	sh.Map("/home/ann/highwater", sh.Dir)
-	sh.Prelude = Block(t, path, "CONNECT=")
+	sh.Prelude = Block(t, path, "HIGHWATER_BOOTSTRAP_SERVER=")
 	sh.Env = []string{"no_proxy=*"}
 
 	command := []string{"env", "-C", sh.Dir, "PATH=" + sh.Dir, "highwater", "dev", "--port", fmt.Sprint(ports[0])}

@@ -83,7 +83,7 @@ func newThreeHosts(t *testing.T) *threeHosts {
 		h.nodes.Open(peer.Existing{Software: peer.Highwater, ID: id, Home: home, Command: command})
 	}
 	h.sh.Env = []string{"HOSTS=" + h.sh.Dir, "STAND_INS=" + tree.Path("test/guides/testdata/hosts.sh"), "no_proxy=*"}
-	h.sh.Prelude = "set -euo pipefail; source \"$STAND_INS\"\n" + Block(t, threeNodesGuide, "CONNECT=")
+	h.sh.Prelude = "set -euo pipefail; source \"$STAND_INS\"\n" + Block(t, threeNodesGuide, "HIGHWATER_BOOTSTRAP_SERVER=")
 	return h
 }
 

@@ -13,7 +13,7 @@ const (
 	newAddresses = "c1.example.com:9095,c2.example.com:9095,c3.example.com:9095"
 	newListener  = "listeners=CONTROLLER://$ON:9095"
 	autoJoin     = "controller.quorum.auto.join.enable=true"
-	voterPorts   = "highwater metadata-quorum $CONNECT describe --status | grep -o 'CONTROLLER://[^\"]*'"
+	voterPorts   = "highwater metadata-quorum describe --status | grep -o 'CONTROLLER://[^\"]*'"
 )
 
 // moveAllAtOnce stops the cluster, and gives all voters new addresses.
@@ -71,5 +71,5 @@ func TestMovedVotersWithoutOldAddresses(t *testing.T) {
 	c.start(101, 102, 103, 1, 2, 3)
 	c.await(voterPorts + " | grep -c :9095 | grep 3")
 	c.awaitHealth()
-	c.await("highwater get-offsets $CONNECT --topic orders | grep orders:0:10")
+	c.await("highwater get-offsets --topic orders | grep orders:0:10")
 }

@@ -32,11 +32,11 @@ func TestTopicAndSettings(t *testing.T) {
 	c.page("applications/settings", traffic, vary(`[\d.]+ [kM]?B/s`)).Await("clients", shows("checkout"))
 }
 
-// oneBroker returns a cluster whose $CONNECT names only its broker. The tools would sometimes warn
+// oneBroker returns a cluster whose tools know only its broker. The tools would sometimes warn
 // about a second address.
 func oneBroker(t *testing.T) *cluster {
 	c := started(t, 1)
-	c.sh.Prelude += "\nCONNECT='--bootstrap-server b1.example.com:9092'"
+	c.sh.Prelude += "\nexport HIGHWATER_BOOTSTRAP_SERVER=b1.example.com:9092"
 	return c
 }
 
@@ -47,7 +47,7 @@ func TestReduceLag(t *testing.T) {
 	c := oneBroker(t)
 	c.create("orders", "1,1")
 	c.write("orders", 1, 0, 10)
-	c.run("highwater console-consumer $CONNECT --topic orders --group shop --from-beginning --max-messages 10")
+	c.run("highwater console-consumer --topic orders --group shop --from-beginning --max-messages 10")
 	c.write("orders", 0, 0, 300)
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -81,7 +81,7 @@ func TestResetOffsets(t *testing.T) {
 			c.check(producer.ProduceSync(t.Context(), record).FirstErr())
 		}
 	}
-	c.run("highwater console-consumer $CONNECT --topic orders --group shop --from-beginning --max-messages 20")
+	c.run("highwater console-consumer --topic orders --group shop --from-beginning --max-messages 20")
 
 	page := c.page("applications/reset-offsets")
 	page.Await("--state", shows("Empty"))
@@ -95,7 +95,7 @@ func TestPoisonRecord(t *testing.T) {
 	c.create("orders", "1,1")
 	c.write("orders", 0, 0, 10)
 	c.write("orders", 1, 0, 10)
-	const consume = "highwater console-consumer $CONNECT --topic orders --group shop --from-beginning --max-messages "
+	const consume = "highwater console-consumer --topic orders --group shop --from-beginning --max-messages "
 	c.run(consume + "20")
 	producer := c.client()
 	for i, value := range []string{`{"id":1010,"total":`, `{"id":1011,"total":25}`, `{"id":1012,"total":40}`} {
@@ -112,7 +112,7 @@ func TestPoisonRecord(t *testing.T) {
 	c.settle()
 	page.Once("base64")
 	page.Once("--topic orders-dead")
-	c.run("highwater console-consumer $CONNECT --topic orders-dead --from-beginning --max-messages 1 | base64 -d | cmp - poison.bin")
+	c.run("highwater console-consumer --topic orders-dead --from-beginning --max-messages 1 | base64 -d | cmp - poison.bin")
 	page.Once("--dry-run")
 	page.Once("--execute")
 	c.run(consume + "2")

@@ -44,7 +44,7 @@ func (c *cluster) backupPage(name string) *manual.Page {
 
 func TestBackupGuides(t *testing.T) {
 	p := newPair(t, peer.Options{})
-	p.sh.Prelude += "\n" + `CONNECT="--bootstrap-server east:9092"`
+	p.sh.Prelude += "\n" + `export HIGHWATER_BOOTSTRAP_SERVER=east:9092`
 	s3, policy := p.addStore()
 
 	page := p.backupPage("operations/backup/set-up")
@@ -55,7 +55,7 @@ func TestBackupGuides(t *testing.T) {
 	p.fillIn("--at TIME", "--at "+strings.Fields(listed[1])[0])
 
 	p.produce("east", "d e")
-	p.run("highwater backup run $STORE $CONNECT --once")
+	p.run("highwater backup run $STORE --once")
 	p.check(s3.SetPolicy(strings.Replace(policy, `, "s3:PutObject"`, "", 1)))
 	p.restoreFromBackup()
 	p.drillWithBackup()
@@ -78,7 +78,7 @@ func TestDamagedBackup(t *testing.T) {
 	c.sh.Prelude += "\n" + `STORE="--store file://$PWD/store"`
 	c.create("orders", "1")
 	c.write("orders", 0, 0, 3)
-	c.run("highwater backup run $STORE $CONNECT --once; rm -r store/packs")
+	c.run("highwater backup run $STORE --once; rm -r store/packs")
 	c.backupPage("operations/backup/damage").Once("--skip-lost")
 }
 
@@ -129,11 +129,11 @@ func TestBackupAccess(t *testing.T) {
 	c.add(1, append(acls, "listeners=PLAINTEXT://$ON:9092,SASL_PLAINTEXT://$ON:9095", "sasl.enabled.mechanisms=PLAIN",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
 		"listener.name.sasl_plaintext.plain."+plain+"user_backup=p;")...)
-	c.sh.Prelude += "\n" + `CONNECT="--bootstrap-server b1.example.com:9092"`
+	c.sh.Prelude += "\n" + `export HIGHWATER_BOOTSTRAP_SERVER=b1.example.com:9092`
 	c.sh.Map("east:9092", fmt.Sprint(host(1), ":", c.ports[3]))
 	c.addStore()
 	c.create("orders", "1")
-	c.await("highwater consumer-groups $CONNECT --group billing --topic orders --reset-offsets --to-earliest --execute | grep NEW-OFFSET")
+	c.await("highwater consumer-groups --group billing --topic orders --reset-offsets --to-earliest --execute | grep NEW-OFFSET")
 	c.run("openssl rand -base64 32 >backup.key")
 	c.run("echo 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" + plain + "username=backup password=p;' >backup.properties")
 
@@ -146,7 +146,7 @@ func TestBackupAccess(t *testing.T) {
 }
 
 func TestBackupRunbook(t *testing.T) {
-	const once = "highwater backup run $STORE $CONNECT --once"
+	const once = "highwater backup run $STORE --once"
 	c := started(t, 2)
 	c.addStore()
 	c.create("orders", "1,2")

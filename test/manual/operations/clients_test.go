@@ -84,7 +84,7 @@ func TestCertificateAndLogin(t *testing.T) {
 	page.Once("keystore.location")
 	page.Await("openssl", shows(c.run("openssl x509 -in cert -noout -enddate")))
 
-	c.run("highwater configs $CONNECT --alter --user shop --add-config 'SCRAM-SHA-512=[password=right]'")
+	c.run("highwater configs --alter --user shop --add-config 'SCRAM-SHA-512=[password=right]'")
 	c.settle()
 	c.run(`printf '%s\n' security.protocol=SASL_SSL ssl.truststore.type=PEM ssl.truststore.location=cert sasl.mechanism=SCRAM-SHA-512 \
 		'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="shop" password="wrong";' >shop.properties

@@ -64,7 +64,7 @@ func newCluster(t *testing.T) *cluster {
 	c.sh.Map("/tmp/copies", c.root+"/copies")
 	c.sh.Map("Continue? [y/N] y\n", "Continue? [y/N] ") // a terminal would show the answer
 	c.fillIn("CLUSTER_ID", clusterID)
-	c.sh.Prelude = `CONNECT="--bootstrap-server b1.example.com:9092,b2.example.com:9092"
+	c.sh.Prelude = `export HIGHWATER_BOOTSTRAP_SERVER=b1.example.com:9092,b2.example.com:9092
 		unset -f ssh systemctl; exec <<<y`
 
 	server := httptest.NewServer(http.HandlerFunc(c.serveSystemctl))
@@ -72,7 +72,7 @@ func newCluster(t *testing.T) *cluster {
 	c.systemd = server.URL
 	// These are files, because roll runs them in a shell of its own.
 	for name, script := range map[string]string{
-		"sudo":      `exec "$@"`,
+		"sudo":      `[[ $1 != --preserve-env=* ]] || shift; exec "$@"`,
 		"systemctl": `exec curl -sS --fail-with-body --noproxy '*' -d "host=$ON&args=$*" "$SYSTEMD"`,
 		"ssh":       `from=$ON ON=$1; shift; command=$*; exec bash -c "${command//$from/$ON}"`,
 	} {
@@ -251,12 +251,12 @@ func (c *cluster) settle() {
 func (c *cluster) awaitHealth() {
 	c.t.Helper()
 	c.settle()
-	c.await("highwater doctor $CONNECT --watch 1ms")
+	c.await("highwater doctor --watch 1ms")
 }
 
 func (c *cluster) create(topic, assignment string, configs ...string) {
 	c.t.Helper()
-	command := "highwater topics $CONNECT --create --topic " + topic + " --replica-assignment " + assignment
+	command := "highwater topics --create --topic " + topic + " --replica-assignment " + assignment
 	for _, config := range configs {
 		command += " --config " + config
 	}

@@ -78,7 +78,7 @@ func TestPowerFailure(t *testing.T) {
 	c.on(firstController)
 	page.Once("systemctl start")
 	c.start(3)
-	c.sh.Prelude += "\nCONNECT=$CONNECT,b3.example.com:9092"
+	c.sh.Prelude += "\nHIGHWATER_BOOTSTRAP_SERVER+=,b3.example.com:9092"
 	page.Await("doctor", fails, shows(`(?s)Offline.*It is fenced.*It is fenced`))
 	c.start(1, 2)
 	page.Await("doctor")
@@ -102,7 +102,7 @@ func TestFailedDirectory(t *testing.T) {
 	c.awaitHealth()
 
 	c.run("mv /mnt/disk2 /mnt/broken")
-	c.await("highwater doctor $CONNECT --watch 1ms | grep -z 'Under-replicated.*failed log directory'")
+	c.await("highwater doctor --watch 1ms | grep -z 'Under-replicated.*failed log directory'")
 	c.run("mkdir -p /mnt/disk2/data")
 	page.Once("--replace")
 	page.Await("doctor")
@@ -122,7 +122,7 @@ func (c *cluster) damage(topic string) {
 	c.edit(1, topic+"-0", spoil("record-4"))
 	c.start(1)
 	c.on(1)
-	c.await("highwater console-consumer $CONNECT --partition 0 --offset 4 --max-messages 1 --timeout-ms 1000 --topic " + topic +
+	c.await("highwater console-consumer --partition 0 --offset 4 --max-messages 1 --timeout-ms 1000 --topic " + topic +
 		"; grep 'found damaged records' /var/log/highwater/server.log")
 }
 
@@ -173,13 +173,13 @@ func TestFailingCompaction(t *testing.T) {
 	c := started(t, 2, "log.cleaner.backoff.ms=100")
 	c.create("prices", "1")
 	c.write("prices", 0, 0, 10)
-	c.run("highwater configs $CONNECT --alter --topic prices --add-config segment.ms=1")
+	c.run("highwater configs --alter --topic prices --add-config segment.ms=1")
 	c.settle()
 	c.write("prices", 0, 10, 11)
 	c.stop(1)
 	c.edit(1, "prices-0", spoil("record-4"))
 	c.start(1)
-	c.run("highwater configs $CONNECT --alter --topic prices --add-config cleanup.policy=compact")
+	c.run("highwater configs --alter --topic prices --add-config cleanup.policy=compact")
 	c.on(1)
 	c.page("runbooks/compaction-failing").Await("grep", shows("could not compact"), vary(`crc = \d+`))
 }
@@ -217,7 +217,7 @@ func TestUncleanElection(t *testing.T) {
 	c.stop(1)
 	c.start(2, 3)
 	c.settle()
-	c.sh.Prelude += "\nCONNECT='--bootstrap-server b2.example.com:9092'"
+	c.sh.Prelude += "\nexport HIGHWATER_BOOTSTRAP_SERVER=b2.example.com:9092"
 	offline, guide := c.page("runbooks/partitions-offline"), c.page("fix/unclean-election")
 	offline.Await("doctor", fails, shows("Offline"))
 	offline.Await("--unavailable", shows("Leader: none"))
@@ -235,8 +235,8 @@ func TestUncleanElection(t *testing.T) {
 	c.on(1)
 	after.Await("recover-records", shows("record-4"))
 	after.Await("doctor")
-	c.run("highwater recover-records $CONNECT /var/lib/highwater/data --write")
-	c.await("highwater console-consumer $CONNECT --topic payments.recovered --partition 0 --offset 0 --max-messages 2 | xargs | grep -x 'record-3 record-4'")
+	c.run("highwater recover-records /var/lib/highwater/data --write")
+	c.await("highwater console-consumer --topic payments.recovered --partition 0 --offset 0 --max-messages 2 | xargs | grep -x 'record-3 record-4'")
 }
 
 func TestLostSite(t *testing.T) {

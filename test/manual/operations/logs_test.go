@@ -13,9 +13,9 @@ func TestLogs(t *testing.T) {
 	c.create("orders", "1", "retention.ms=604800000")
 	c.create("prices", "1", "cleanup.policy=compact")
 	c.write("orders", 0, 0, 10)
-	c.await("highwater configs $CONNECT --alter --topic orders --add-config retention.ms=3600000")
+	c.await("highwater configs --alter --topic orders --add-config retention.ms=3600000")
 	for _, to := range []string{"latest", "earliest"} {
-		c.await("highwater consumer-groups $CONNECT --group billing --topic orders --reset-offsets --execute --to-" + to)
+		c.await("highwater consumer-groups --group billing --topic orders --reset-offsets --execute --to-" + to)
 	}
 	careless := c.client(kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	c.check(careless.ProduceSync(t.Context(), &kgo.Record{Topic: "prices"}).FirstErr())

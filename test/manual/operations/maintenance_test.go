@@ -6,7 +6,7 @@ import "testing"
 
 func TestRollingRestart(t *testing.T) {
 	c := withThreeControllers(t)
-	c.fillIn("roll $CONNECT", "roll --pause 1ms $CONNECT")
+	c.fillIn("highwater roll ", "highwater roll --pause 1ms ")
 	page := c.page("operations/maintenance/rolling-restart")
 	page.Await("doctor")
 	page.Await("roll", vary(`\b10\d\b`)) // it rightly refuses to begin while a voter is slow
@@ -87,7 +87,7 @@ func TestDeletedTopic(t *testing.T) {
 	c.write("clicks", 0, 0, 10)
 	c.write("clicks", 1, 0, 7)
 	deleteClicks := func() {
-		c.run("highwater topics $CONNECT --delete --topic clicks")
+		c.run("highwater topics --delete --topic clicks")
 		c.settle()
 	}
 	deleteClicks()

@@ -12,7 +12,7 @@ import (
 
 const (
 	threeControllers = "controller.quorum.bootstrap.servers=c1.example.com:9093,c2.example.com:9093,c3.example.com:9093"
-	addController    = "highwater metadata-quorum $CONNECT --command-config /etc/highwater/server.properties add-controller"
+	addController    = "highwater metadata-quorum --command-config /etc/highwater/server.properties add-controller"
 )
 
 var (
@@ -32,7 +32,7 @@ func withThreeControllers(t *testing.T, brokerProperties ...string) *cluster {
 	for id := 1; id <= 3; id++ {
 		c.add(id, brokerProperties...)
 	}
-	c.await("highwater metadata-quorum $CONNECT describe --replication | grep -z 'Follower.*Follower'")
+	c.await("highwater metadata-quorum describe --replication | grep -z 'Follower.*Follower'")
 	c.createOrders()
 	return c
 }
@@ -101,7 +101,7 @@ func TestLostQuorum(t *testing.T) {
 	page.Once("--delete-config")
 	page.Await("describe", threeVoters)
 	page.Await("doctor")
-	c.await("highwater get-offsets $CONNECT --topic orders | grep orders:0:10")
+	c.await("highwater get-offsets --topic orders | grep orders:0:10")
 }
 
 // The guide's steps for a static quorum, on three combined nodes of which one is left.
@@ -125,7 +125,7 @@ func TestLostStaticQuorum(t *testing.T) {
 		c.format(id)
 	}
 	c.start(1, 2, 3)
-	c.run("highwater configs $CONNECT --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions")
+	c.run("highwater configs --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions")
 	c.awaitHealth()
 
 	page := c.page("operations/quorum/dynamic-quorum")
@@ -142,5 +142,5 @@ func TestLostStaticQuorum(t *testing.T) {
 		c.await(addController)
 	}
 	page.Await("doctor")
-	c.await("highwater safe stop 1 $CONNECT && highwater get-offsets $CONNECT --topic orders | grep orders:0:10")
+	c.await("highwater safe stop 1 && highwater get-offsets --topic orders | grep orders:0:10")
 }

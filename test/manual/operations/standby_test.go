@@ -16,7 +16,7 @@ import (
 )
 
 // pair has two clusters of one node. East has three records in orders, and billing has read one.
-// $CONNECT names west.
+// The default servers name west.
 type pair struct {
 	*cluster
 	east, west peer.Node
@@ -35,7 +35,7 @@ func newPair(t *testing.T, source peer.Options) *pair {
 	p.sh.Map("west:9092", p.west.Addr())
 	p.sh.Map("/var/lib/highwater/data", p.east.Data())
 	p.sh.Map("Continue? [y/N] y\n", "Continue? [y/N] ")
-	p.sh.Prelude = `CONNECT="--bootstrap-server west:9092"; exec <<<y`
+	p.sh.Prelude = `export HIGHWATER_BOOTSTRAP_SERVER=west:9092; exec <<<y`
 	p.await("highwater topics --bootstrap-server east:9092 --create --if-not-exists --topic orders --partitions 1")
 	p.produce("east", "a b c")
 	p.commit("east", 1)
@@ -57,7 +57,7 @@ func (p *pair) awaitCopy(site string) {
 }
 
 func (p *pair) follow() {
-	p.run("highwater standby follow $CONNECT --source east:9092")
+	p.run("highwater standby follow --source east:9092")
 	p.awaitCopy("west")
 }
 
@@ -123,7 +123,7 @@ func TestStandbyPromotion(t *testing.T) {
 	page.Await("--verbose")
 	page.Await("status", fails)
 	p.produce("west", "x y")
-	p.run("highwater rewind-groups $CONNECT --group billing | grep 'already taken all groups back'")
+	p.run("highwater rewind-groups --group billing | grep 'already taken all groups back'")
 
 	// East gets records of its own, because its operator ignores the page's warning.
 	p.nodes.Kill(p.west)
@@ -155,7 +155,7 @@ func TestRewindGroups(t *testing.T) {
 	p := newPair(t, peer.Options{})
 	p.follow()
 	p.nodes.Kill(p.east)
-	p.await("highwater standby promote $CONNECT --leave-out orders")
+	p.await("highwater standby promote --leave-out orders")
 	p.commit("west", 3)
 	page := p.page("fix/rewind-groups", anyLag, anyHolder, vary(`epoch-\d+`))
 	page.Once("rewind-groups", shows("Moved billing"))
@@ -165,7 +165,7 @@ func TestRewindGroups(t *testing.T) {
 
 func (p *pair) expectOrders(want string) {
 	p.t.Helper()
-	got := p.run(fmt.Sprint("highwater console-consumer $CONNECT --topic orders --partition 0 --offset earliest --isolation-level read_committed 2>/dev/null --max-messages ", len(strings.Fields(want))))
+	got := p.run(fmt.Sprint("highwater console-consumer --topic orders --partition 0 --offset earliest --isolation-level read_committed 2>/dev/null --max-messages ", len(strings.Fields(want))))
 	if strings.Join(strings.Fields(got), " ") != want {
 		p.t.Errorf("orders has %q, want %q", got, want)
 	}
@@ -187,10 +187,10 @@ func TestRecoverTransactions(t *testing.T) {
 	p.check(cmp.Or(producer.BeginTransaction(), write("open")))
 	p.nodes.Kill(p.east)
 	p.nodes.Start(p.west)
-	p.await("highwater standby promote $CONNECT")
+	p.await("highwater standby promote")
 	p.nodes.Start(p.east)
 	p.await("highwater standby rejoin --bootstrap-server east:9092")
-	p.run("highwater recover-records $CONNECT --write --topic orders --to-topic orders /var/lib/highwater/data " + p.west.Data())
+	p.run("highwater recover-records --write --topic orders --to-topic orders /var/lib/highwater/data " + p.west.Data())
 	p.produce("west", "end")
 	p.expectOrders("a b c copied late end")
 }

@@ -19,7 +19,7 @@ func TestTieredDivergedGuide(t *testing.T) {
 	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
 	c.add(firstController, properties[0])
 	c.add(1, properties...)
-	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.await("highwater topics --list | grep __remote_log_metadata")
 	c.add(2, properties...)
 	c.add(3, properties...)
 	c.create("clicks", "2:3", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
@@ -32,14 +32,14 @@ func TestTieredDivergedGuide(t *testing.T) {
 	write(15)
 	c.stop(3)
 	write(30)
-	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	c.await("highwater get-offsets --topic clicks --time earliest-local | grep :40")
 	c.stop(2)
 	c.start(3)
 	c.settle()
 	c.on(1)
-	doctorSays := func(text string) { c.await("(highwater doctor $CONNECT --watch 1ms || true) | grep '" + text + "'") }
+	doctorSays := func(text string) { c.await("(highwater doctor --watch 1ms || true) | grep '" + text + "'") }
 	doctorSays("Offline partitions that are tiered: clicks-0")
-	c.run("highwater leader-election $CONNECT --election-type unclean --topic clicks --partition 0 2>&1 | grep 'tiered diverged'")
+	c.run("highwater leader-election --election-type unclean --topic clicks --partition 0 2>&1 | grep 'tiered diverged'")
 	c.start(2)
 	doctorSays("leader lacks.*offsets 15-39")
 
@@ -56,6 +56,6 @@ func TestTieredDivergedGuide(t *testing.T) {
 	s3.Lose(indexes)
 	s3.Lose(strings.TrimSuffix(indexes, ".indexes") + ".log")
 	doctorSays("neither in the store nor on its disk.*offsets 0-9")
-	c.run("highwater skip-lost $CONNECT --topic clicks --partition 0 --offsets 0-9 --yes")
+	c.run("highwater skip-lost --topic clicks --partition 0 --offsets 0-9 --yes")
 	c.awaitHealth()
 }

@@ -118,7 +118,7 @@ func TestTieredGuides(t *testing.T) {
 	hasObjects := func() bool { return strings.Contains(strings.Join(s3.Contents().Keys, " "), "clicks-") }
 	wait.Until(t, "the deletion of the objects", func() bool { return !hasObjects() })
 
-	c.run("highwater configs $CONNECT --alter --topic clicks --add-config remote.log.copy.disable=false")
+	c.run("highwater configs --alter --topic clicks --add-config remote.log.copy.disable=false")
 	c.sh.Open(t, tieredGuide).Once("--alter")
 	wait.Until(t, "an upload after the way back", hasObjects)
 }

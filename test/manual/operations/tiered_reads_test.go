@@ -33,7 +33,7 @@ func TestTieredReadsGuide(t *testing.T) {
 		c.check(producer.ProduceSync(ctx, &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
 	}
 	wait.Until(t, "local retention", func() bool {
-		_, status := c.sh.Run(t, "highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+		_, status := c.sh.Run(t, "highwater get-offsets --topic clicks --time earliest-local | grep :40")
 		return status == 0
 	})
 	for consumer, read := c.client(kgo.ConsumeTopics("clicks")), 0; read < 45; {

@@ -20,14 +20,14 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
 	c.add(firstController, properties[0])
 	c.add(1, properties...)
-	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.await("highwater topics --list | grep __remote_log_metadata")
 	c.add(2, properties...)
 	c.create("clicks", "2", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
 	client := c.client()
 	for range 45 {
 		c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
 	}
-	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	c.await("highwater get-offsets --topic clicks --time earliest-local | grep :40")
 	loseDisk := func(id int) {
 		c.stop(id)
 		c.on(id)
@@ -48,7 +48,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	page.Once("console-consumer", shows("Offset:0"))
 
 	loseDisk(2)
-	if advice := c.run("highwater doctor $CONNECT --watch 1ms || true"); strings.Contains(advice, "--topic clicks --partition 0") {
+	if advice := c.run("highwater doctor --watch 1ms || true"); strings.Contains(advice, "--topic clicks --partition 0") {
 		t.Errorf("doctor advises an empty start:\n%s", advice)
 	}
 	page = c.page("operations/tiered-storage/resume")
@@ -65,7 +65,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 		stem, _, _ := strings.Cut(key, ".")
 		leaveOut += " --leave-out=" + stem[len(stem)-22:]
 	}
-	const resume = "highwater tiered resume $CONNECT --config /etc/highwater/server.properties --offsets all"
+	const resume = "highwater tiered resume --config /etc/highwater/server.properties --offsets all"
 	c.await("(" + resume + " || true) | grep 'lack objects of segment 0 .*segment 30'")
 	c.run(resume + leaveOut + " | grep 'goes on at offset 30'")
 }
@@ -81,7 +81,7 @@ func TestTieredAdoptGuide(t *testing.T) {
 	for range 45 {
 		c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: make([]byte, 100_000)}).FirstErr())
 	}
-	c.await("highwater get-offsets $CONNECT --topic clicks --time earliest-local | grep :40")
+	c.await("highwater get-offsets --topic clicks --time earliest-local | grep :40")
 	client.Close() // it must not ask the new cluster for the topic
 	for _, id := range []int{1, firstController} {
 		c.stop(id)
@@ -90,7 +90,7 @@ func TestTieredAdoptGuide(t *testing.T) {
 	}
 	c.start(firstController)
 	c.start(1)
-	c.await("highwater topics $CONNECT --list | grep __remote_log_metadata")
+	c.await("highwater topics --list | grep __remote_log_metadata")
 	c.settle()
 	c.on(1)
 	page := c.page("operations/tiered-storage/adopt")
