@@ -181,7 +181,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("late-abort", "a transaction that damage has hidden is aborted after the repair", "partition/replica/replica.go", "r.endInheritedLocked(a, now)", "nil")
 	f("abort-first", "and before any write", "partition/replica/append.go", "r.endInheritedLocked(s, now)", "nil")
 	f("hole", "a standby asks its primary before it gives records up", "partition/scrub/attempt.go", "if a.primaryMayHave(d) {", "if false {")
-	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby", "Role == pair.Unknown")
+	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby ||", "Role == pair.Unknown ||")
 	f("hole-in-table", "or copies the whole partition again", next, "r.OnlySource && v.allOnline(r)", "false")
 	f("old-gap", "records that were given up earlier come back from the primary", "partition/scrub/repairer.go", "r.searchGaps()", "")
 	f("skipped-gap", "also inside a segment", "partition/storage/scan_gaps.go", "b.AfterGap() && !b.AfterDamage {", "false {")

@@ -342,7 +342,7 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f := caughtBy(tieredEnding((*tiering).loseConfirmed))
 	f("final", "an upload is verified again before the local copy goes", confirm, "down && !a.at", "(down || true) && !a.at")
 	f("again", "a missing segment is uploaded again", "partition/remote/upload.go", "len(lost) > 0 &&", "false &&")
-	f("other-upload", "a reader turns to the other upload", missing, "m.setMissing(seg, true)", "")
+	f("other-upload", "a reader turns to the other upload", missing, "m.setMissing(seg, true)\n\t\treturn", "return")
 
 	f = caughtBy(tieredEnding((*tiering).loseAllButFollower))
 	f("follower-uploads", "a follower replaces a missing segment", missing, "return leads ||", "return leads || false &&")

@@ -6,6 +6,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"path"
 	"slices"
@@ -87,7 +88,7 @@ func (h Health) checkTruncation(offset kafka.Offset) error {
 	defer s.File.Release()
 	if err := s.CheckTruncation(f, offset, v.baseAfter(s)); h.repairable(err) {
 		h.suspectFile(err)
-		return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", h.log.partition, err)
+		return fmt.Errorf("%w: %w", kerr.KafkaStorageError.With("truncation of %v waits for a check", h.log.partition), err)
 	}
 	return nil
 }
