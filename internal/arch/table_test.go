@@ -193,7 +193,7 @@ var packages = []row{
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
 	{"internal/cli/bundle", live, "internal/partition/logfile internal/cli/tool"},
-	{"internal/cli/backups", live, "internal/maintenance/backup/restore internal/maintenance/backup/replay internal/cli/tool internal/maintenance/backup/backuploop internal/maintenance/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},
+	{"internal/cli/backups", live, "internal/maintenance/backup/restore internal/maintenance/backup/replay internal/cli/tool internal/maintenance/backup/backuploop internal/maintenance/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging"},
 	{"docs", live, ""},
 	{"internal/cli/docs", live, "docs internal/cli/tool"},
 	{"internal/cli", live, "internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
@@ -298,4 +298,4 @@ var outside = map[string][]string{
 
 // platformFiles lists the packages that may contain platform-specific files, such as those ending
 // in _linux.go.
-var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/observe", "internal/cli/serve", "internal/cli/backups", "test/packages", "test/peer", "test/perf", "test/perf/null"}
+var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/observe", "internal/cli/serve", "test/packages", "test/peer", "test/perf", "test/perf/null"}

@@ -120,6 +120,37 @@ func TestLifeOfAStore(t *testing.T) {
 	s.expect("verify", 0, "10 records")
 }
 
+// The packs are removed when the plan asks, so the records must come from the first read.
+func TestTopicIsDownloadedOnce(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
+	spoolDir := t.TempDir()
+	for _, options := range []string{"--as memory", "--as file --spool-dir " + spoolDir} {
+		s := newSession(t, v.Addr)
+		s.expect("run B --once --topics a", 0, "")
+		s.expect("restore B --topic a --as b --yes --spool-dir "+spoolDir+"/absent", 2, "--spool-dir: .*no such file")
+		var out strings.Builder
+		yes := lateAnswer{func() { s.must(os.RemoveAll(filepath.Join(s.dir, "packs"))) }}
+		e := &tool.Env{Args: s.args("restore B --topic a " + options), Stdin: yes, Stdout: &out, Stderr: &out, Context: t.Context(), Stoppable: func() {}}
+		if status := Run(e); status != 0 || !strings.Contains(out.String(), "Restored 10 records") {
+			t.Errorf("%s: exit status %d:\n%s", options, status, &out)
+		}
+	}
+	if left, err := os.ReadDir(spoolDir); len(left) > 0 || err != nil {
+		t.Errorf("the directory has %v, %v", left, err)
+	}
+}
+
+// lateAnswer does something before it says yes.
+type lateAnswer struct{ before func() }
+
+func (a lateAnswer) Read(b []byte) (int, error) {
+	a.before()
+	return copy(b, "y\n"), nil
+}
+
 func TestVerifyReadsDroppedCopies(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t)

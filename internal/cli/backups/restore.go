@@ -40,6 +40,7 @@ type restoring struct {
 	topic, as         string   // both are empty for a cluster; as is topic by default
 	exclude           patterns // only for a cluster
 	resumes           bool     // only for a topic
+	spoolDir          string   // only for a topic
 	skipLost          bool
 	dropped           bool // only for a topic
 	dryRun, yes       bool
@@ -87,6 +88,7 @@ func (r *restoring) readOptions() error {
 	dropped := r.Flag("dropped", "With --topic: restore the records that the point names in its lacks forked and deleted.")
 	skipLost := r.Flag("skip-lost", "Leave out the records whose objects are missing or damaged, and name their offsets.")
 	resume := r.Flag("resume", "With --topic and --point: go on in the topic that an interrupted restore of the same point has left.")
+	spoolDir := r.Value("spool-dir", "directory", "With --topic: keep the records in an encrypted file there, so that a large topic is downloaded only once.")
 	r.repeatable = append(r.repeatable, exclude)
 	replicas := r.Value("replication-factor", "number", "The number of replicas of each restored partition.")
 	wider := r.Flag("allow-wider-access", "Restore although principals could then read records that the source denied them. --yes doesn't imply this.")
@@ -99,7 +101,10 @@ func (r *restoring) readOptions() error {
 	r.topic, r.as = r.text(topic), cmp.Or(r.text(as), r.text(topic))
 	r.dryRun, r.yes, r.allowWiderAccess = r.Has(dryRun), r.Has(yes), r.Has(wider)
 	r.dropped, r.skipLost, r.resumes = r.Has(dropped), r.Has(skipLost), r.Has(resume)
+	r.spoolDir = r.text(spoolDir)
 	switch {
+	case r.Has(spoolDir) && !r.Has(topic):
+		return errors.New("--spool-dir needs --topic; the restore of a cluster reads each object once")
 	case r.dropped && !r.Has(topic):
 		return errors.New("--dropped needs --topic")
 	case r.resumes && !r.Has(topic):

@@ -98,23 +98,13 @@ func (t *topicRestore) scan() error {
 		return err
 	}
 	t.contents = contents
-	return t.plan.Scan(t.ctx, t.spooled(), func(done int64) {
+	spooled, err := t.spooled()
+	if err != nil {
+		return err
+	}
+	return t.plan.Scan(t.ctx, spooled, func(done int64) {
 		t.progress("%s of %s checked", clusterview.SizeText(min(done, contents.Bytes)), clusterview.SizeText(contents.Bytes))
 	})
-}
-
-// spooled returns contents that are downloaded once, although the restore reads them twice.
-func (t *topicRestore) spooled() replay.Contents {
-	if t.dryRun {
-		return t.contents
-	}
-	file, err := createSpool(t.contents.Bytes)
-	if err != nil {
-		t.plan.Notes = append(t.plan.Notes, fmt.Sprintf("The objects are read twice, because no temporary file can keep them: %v. TMPDIR can name another directory.", err))
-		return t.contents
-	}
-	t.closers = append(t.closers, func() { file.Close() })
-	return replay.WithSpool(t.contents, file)
 }
 
 func (t *topicRestore) printPlan() {

@@ -4,26 +4,36 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/highwater/highwater/internal/maintenance/clusterview"
-	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/maintenance/backup/replay"
 )
 
-// spoolShare is how much more space than the file needs must be free. A broker may share the disk.
-const spoolShare = 4
+// A topic's restore reads its records twice: to check and count them, and to produce them. A small
+// topic stays in memory meanwhile. A file saves the second download of a large one, but it needs
+// space, and a disk may be slower than the store. So the operator chooses that.
+
+// inMemoryBytes is a fifth of what the restore's other buffers take.
+const inMemoryBytes = 64 << 20
+
+func (t *topicRestore) spooled() (replay.Contents, error) {
+	switch {
+	case t.dryRun:
+		return t.contents, nil
+	case t.spoolDir != "":
+		file, err := createSpool(t.spoolDir)
+		if err != nil {
+			return nil, fmt.Errorf("--spool-dir: %w", err)
+		}
+		t.closers = append(t.closers, func() { file.Close() })
+		return replay.WithSpool(t.contents, t.runtime, file), nil
+	case t.contents.Bytes <= inMemoryBytes:
+		return replay.InMemory(t.contents), nil
+	}
+	return t.contents, nil
+}
 
 // createSpool returns a temporary file without a name, so that not even a kill leaves it behind.
-func createSpool(size int64) (*os.File, error) {
-	if osfs.InMemory(os.TempDir()) { // its size says nothing about a container's limit
-		return nil, fmt.Errorf("%s is in memory", os.TempDir())
-	}
-	_, free, err := osfs.New(os.TempDir()).Space(".")
-	if err != nil {
-		return nil, err
-	}
-	if free/spoolShare < size {
-		return nil, fmt.Errorf("%s has less than %s free", os.TempDir(), clusterview.SizeText(spoolShare*size))
-	}
-	file, err := os.CreateTemp("", "highwater-restore")
+func createSpool(dir string) (*os.File, error) {
+	file, err := os.CreateTemp(dir, "highwater-restore")
 	if err != nil {
 		return nil, err
 	}

@@ -2,12 +2,6 @@ package osfs
 
 import "golang.org/x/sys/unix"
 
-// InMemory reports whether a directory's files take memory instead of space on a disk.
-func InMemory(dir string) bool {
-	var st unix.Statfs_t
-	return unix.Statfs(dir, &st) == nil && (st.Type == unix.TMPFS_MAGIC || st.Type == unix.RAMFS_MAGIC)
-}
-
 // blockSize returns the unit of the block counts. That is the fragment size, which can differ from
 // Bsize on FUSE file systems. Some of them leave it 0.
 func blockSize(st *unix.Statfs_t) int64 {

@@ -4,8 +4,5 @@ package osfs
 
 import "golang.org/x/sys/unix"
 
-// InMemory is only known on Linux.
-func InMemory(string) bool { return false }
-
 // blockSize returns the unit of the block counts. Here Bsize is the fragment size.
 func blockSize(st *unix.Statfs_t) int64 { return int64(st.Bsize) }

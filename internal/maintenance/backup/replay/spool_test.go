@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
+	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 	"github.com/highwater/highwater/internal/testkit/must"
 )
 
@@ -33,7 +34,7 @@ func newSpool(t *testing.T, mode int) (*countedStore, *os.File, func() (chunkLis
 	t.Cleanup(func() { file.Close() })
 	a, b := &backup.Log{Partition: 0}, &backup.Log{Partition: 1}
 	store := &countedStore{chunkList: chunkList{{Log: a, Batches: []byte("secret")}, {Log: b, Batches: []byte("b")}, {Log: a, Batches: []byte("c")}}}
-	c := WithSpool(store, file)
+	c := WithSpool(store, backuploop.NewRuntime(t.Context()), file)
 	return store, file, func() (all chunkList, err error) {
 		err = c.Read(t.Context(), nil, func(chunks []archive.Chunk) error {
 			for _, chunk := range chunks {
