@@ -20,7 +20,7 @@ func buildSite(work string) (all site, _ error) {
 	}
 	for _, args := range commands {
 		npm := exec.Command("npm", args...)
-		npm.Dir = "web"
+		npm.Dir, npm.Env = "web", append(os.Environ(), "SITE_BASE=/")
 		if out, err := npm.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build the manual's site, which needs Node.js: %w\n%s", err, out)
 		}

@@ -193,7 +193,7 @@ var packages = []row{
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
 	{"internal/cli/bundle", live, "internal/partition/logfile internal/cli/tool"},
-	{"internal/cli/backups", live, "internal/maintenance/backup/restore internal/maintenance/backup/replay internal/cli/tool internal/maintenance/backup/backuploop internal/maintenance/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging"},
+	{"internal/cli/backups", live, "internal/maintenance/backup/restore internal/maintenance/backup/replay internal/cli/tool internal/maintenance/backup/backuploop internal/maintenance/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},
 	{"docs", live, ""},
 	{"internal/cli/docs", live, "docs internal/cli/tool"},
 	{"internal/cli", live, "internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},

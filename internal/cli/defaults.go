@@ -38,6 +38,7 @@ type connector struct {
 	readOnly bool     // it only reads, unless it has one of changeOptions
 	reads    []string // the same for only these, in addition to the tool's entry in readers
 	mayJoin  bool     // it commits offsets if it has a group
+	advises  bool     // it names commands without their servers
 }
 
 // connectors returns the tools that take the defaults.
@@ -84,10 +85,10 @@ func connectors() map[string]connector {
 		"balance":            {complete: true},
 		"undelete":           {reads: []string{"--list"}},
 		"backup":             {},
-		"standby":            {reads: []string{"status"}},
+		"standby":            {reads: []string{"status"}, advises: true},
 		"metadata-backup":    {},
 		"lag":                {readOnly: true, complete: true},
-		"doctor":             {readOnly: true, complete: true},
+		"doctor":             {readOnly: true, complete: true, advises: true},
 		"clients":            {readOnly: true, complete: true},
 		"isr-changes":        {readOnly: true, complete: true},
 		"bundle":             {readOnly: true, wordNames: true},
@@ -127,7 +128,7 @@ func defaultsFor(t *Tool, argv []string) defaults {
 // plan is a command line after the defaults were applied.
 type plan struct {
 	args     []string
-	note     string            // why the tool will miss its servers
+	note     string            // why the default servers are not used
 	announce bool              // it may change something through the default servers
 	props    []client.Property // with which the tool will connect; nil if they are unknown
 }
@@ -163,6 +164,9 @@ func (d defaults) plan(t *Tool, args []string) (plan, error) {
 	at, takesServers := line.placeOf(servers)
 	needsNone := line.has("--help", "--version") || line.has(c.offline...)
 	namesOwn := line.has(servers, "--bootstrap-controller") || c.wordNames && len(line.words) > 0
+	if named := line.all(servers); c.advises && !needsNone && len(named) == 1 && named[0] != d.servers {
+		p.note = fmt.Sprintf("These are not the servers of %s. Add %s %s to each command that is advised.", tool.ServersVariable, servers, tool.Printable(named[0]))
+	}
 	if !takesServers || needsNone || namesOwn {
 		return p, nil
 	}

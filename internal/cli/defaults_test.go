@@ -291,6 +291,19 @@ func TestDefaultServers(t *testing.T) {
 	m.fails("highwater verifiable-producer --topic other --max-messages 1", 1, "which would override HIGHWATER_BOOTSTRAP_SERVER")
 }
 
+// The command names another cluster than the default. Its advice and its script must not go there.
+func TestDefaultsStayAwayFromAnotherCluster(t *testing.T) {
+	v, other := clitest.Start(t), clitest.StartCluster(t, westID, 11)
+	m := terminal{t: t, servers: v.Addr}
+	m.succeeds("highwater doctor --bootstrap-server "+v.Addr, "Examined 1 broker", "")
+	m.succeeds("highwater doctor --bootstrap-server "+other.Addr, "Examined 1 broker",
+		"These are not the servers of HIGHWATER_BOOTSTRAP_SERVER. Add --bootstrap-server "+other.Addr+" to each command that is advised.\n")
+	script := tooltest.WriteIn(t, t.TempDir(), "restart", `echo "sees <$HIGHWATER_BOOTSTRAP_SERVER>"; exit 1`)
+	roll := "highwater roll --yes --force --restart /bin/sh<" + script + "&&{id}"
+	m.fails(roll, 2, "sees <"+v.Addr+">")
+	m.fails(roll+" --bootstrap-server "+other.Addr, 2, "sees <>")
+}
+
 func TestDefaultFile(t *testing.T) {
 	v, open := clitest.StartSecured(t), clitest.StartCluster(t, westID, 11)
 	login := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=" + tooltest.PlainModule + "username=admin password=p;"

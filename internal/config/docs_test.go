@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/reference/config.md anew")
+var rewrite = flag.Bool("rewrite", false, "write docs/reference/config.md again")
 
 // TestDocs verifies that the reference page in docs is up to date with the tables. `make docs`
 // regenerates the page.

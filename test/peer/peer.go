@@ -25,6 +25,12 @@ import (
 	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
+// The tools of a test must never reach the developer's own cluster through the default connection.
+func init() {
+	_ = os.Unsetenv("HIGHWATER_BOOTSTRAP_SERVER") // the names are valid
+	_ = os.Unsetenv("HIGHWATER_COMMAND_CONFIG")
+}
+
 // Node is a combined node (broker and controller) that runs as a separate process.
 type Node interface {
 	Software() Software

@@ -131,6 +131,7 @@ func TestTopicIsDownloadedOnce(t *testing.T) {
 		s := newSession(t, v.Addr)
 		s.expect("run B --once --topics a", 0, "")
 		s.expect("restore B --topic a --as b --yes --spool-dir "+spoolDir+"/absent", 2, "--spool-dir: .*no such file")
+		s.expect("restore B --topic a --as b --dry-run --spool-dir "+spoolDir+"/absent", 2, "--spool-dir: .*no such file")
 		var out strings.Builder
 		yes := lateAnswer{func() { s.must(os.RemoveAll(filepath.Join(s.dir, "packs"))) }}
 		e := &tool.Env{Args: s.args("restore B --topic a " + options), Stdin: yes, Stdout: &out, Stderr: &out, Context: t.Context(), Stoppable: func() {}}
@@ -140,6 +141,12 @@ func TestTopicIsDownloadedOnce(t *testing.T) {
 	}
 	if left, err := os.ReadDir(spoolDir); len(left) > 0 || err != nil {
 		t.Errorf("the directory has %v, %v", left, err)
+	}
+}
+
+func TestSpoolLeavesSpace(t *testing.T) {
+	if _, err := createSpool(t.TempDir(), 1<<60); err == nil || !strings.Contains(err.Error(), "needs twice") {
+		t.Error(err)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"github.com/highwater/highwater/internal/maintenance/backup/replay"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // A topic's restore reads its records twice: to check and count them, and to produce them. A small
@@ -16,15 +18,18 @@ const inMemoryBytes = 64 << 20
 
 func (t *topicRestore) spooled() (replay.Contents, error) {
 	switch {
-	case t.dryRun:
-		return t.contents, nil
 	case t.spoolDir != "":
-		file, err := createSpool(t.spoolDir)
+		file, err := createSpool(t.spoolDir, t.contents.Bytes)
 		if err != nil {
 			return nil, fmt.Errorf("--spool-dir: %w", err)
 		}
 		t.closers = append(t.closers, func() { file.Close() })
-		return replay.WithSpool(t.contents, t.runtime, file), nil
+		if t.dryRun {
+			return t.contents, nil
+		}
+		return replay.WithSpool(t.contents, t.runtime, file, func(err error) {
+			t.plan.Notes = append(t.plan.Notes, fmt.Sprintf("The records are downloaded again, because --spool-dir has failed: %v", err))
+		}), nil
 	case t.contents.Bytes <= inMemoryBytes:
 		return replay.InMemory(t.contents), nil
 	}
@@ -32,7 +37,14 @@ func (t *topicRestore) spooled() (replay.Contents, error) {
 }
 
 // createSpool returns a temporary file without a name, so that not even a kill leaves it behind.
-func createSpool(dir string) (*os.File, error) {
+func createSpool(dir string, size int64) (*os.File, error) {
+	_, free, err := osfs.New(dir).Space(".")
+	if err != nil {
+		return nil, err
+	}
+	if free/2 < size { // a broker may share the disk
+		return nil, fmt.Errorf("%s has %s free, but needs twice the topic's %s", dir, clusterview.SizeText(free), clusterview.SizeText(size))
+	}
 	file, err := os.CreateTemp(dir, "highwater-restore")
 	if err != nil {
 		return nil, err

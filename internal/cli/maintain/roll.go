@@ -290,6 +290,10 @@ func (r *roller) restart(v *clusterView, id kafka.BrokerID, command string) erro
 		defer conn.Close()
 	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
+	if !slices.Equal(r.All(r.bootstrap), []string{strings.TrimSpace(os.Getenv(tool.ServersVariable))}) {
+		// A check in the script must not ask the default cluster about this one.
+		cmd.Env = append(os.Environ(), tool.ServersVariable+"=", tool.ConfigVariable+"=")
+	}
 	// Not pipes: a node that the command starts may inherit them, and outlives this process.
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, admin.AnswerTimeout

@@ -31,6 +31,7 @@ type spool struct {
 	contents Contents
 	runtime  backup.Runtime
 	file     SpoolFile // nil after a failure
+	failed   func(error)
 	cipher   cipher.AEAD
 	ends     []int64 // of the frames, after a 0
 	whole    bool    // the file has all chunks
@@ -48,12 +49,13 @@ const (
 )
 
 // WithSpool returns contents that read the store only once. Their Read takes no offsets.
-func WithSpool(c Contents, rt backup.Runtime, file SpoolFile) Contents {
+// failed gets the error if the file can't be written.
+func WithSpool(c Contents, rt backup.Runtime, file SpoolFile, failed func(error)) Contents {
 	key := make([]byte, 16)
 	rand.Read(key)
 	block, _ := aes.NewCipher(key)    // the size is valid
 	sealer, _ := cipher.NewGCM(block) // and so is the cipher
-	return &spool{contents: c, runtime: rt, file: file, cipher: sealer, ends: []int64{0}, numbers: map[*backup.Log]uint32{}}
+	return &spool{contents: c, runtime: rt, file: file, failed: failed, cipher: sealer, ends: []int64{0}, numbers: map[*backup.Log]uint32{}}
 }
 
 func (s *spool) Read(ctx context.Context, _ func(*backup.Log) kafka.Offset, each func([]archive.Chunk) error) error {
@@ -70,7 +72,11 @@ func (s *spool) Read(ctx context.Context, _ func(*backup.Log) kafka.Offset, each
 		}
 		return each(chunks)
 	})
-	s.whole = writes.Wait() == nil && err == nil
+	unwritten := writes.Wait()
+	if unwritten != nil {
+		s.failed(unwritten)
+	}
+	s.whole = unwritten == nil && err == nil
 	if !s.whole {
 		_ = s.file.Truncate(0) // the space is free at the end in any case
 		s.file = nil

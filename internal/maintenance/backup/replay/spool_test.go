@@ -19,7 +19,8 @@ import (
 // countedStore counts how often it is read.
 type countedStore struct {
 	chunkList
-	reads int
+	reads   int
+	failure error // of the spool
 }
 
 func (c *countedStore) Read(ctx context.Context, from func(*backup.Log) kafka.Offset, each func([]archive.Chunk) error) error {
@@ -34,7 +35,7 @@ func newSpool(t *testing.T, mode int) (*countedStore, *os.File, func() (chunkLis
 	t.Cleanup(func() { file.Close() })
 	a, b := &backup.Log{Partition: 0}, &backup.Log{Partition: 1}
 	store := &countedStore{chunkList: chunkList{{Log: a, Batches: []byte("secret")}, {Log: b, Batches: []byte("b")}, {Log: a, Batches: []byte("c")}}}
-	c := WithSpool(store, backuploop.NewRuntime(t.Context()), file)
+	c := WithSpool(store, backuploop.NewRuntime(t.Context()), file, func(err error) { store.failure = err })
 	return store, file, func() (all chunkList, err error) {
 		err = c.Read(t.Context(), nil, func(chunks []archive.Chunk) error {
 			for _, chunk := range chunks {
@@ -54,8 +55,8 @@ func TestSpoolReadsTheStoreOnce(t *testing.T) {
 				t.Errorf("got %v, %v", got, err)
 			}
 		}
-		if store.reads != reads {
-			t.Errorf("the store was read %d times, want %d", store.reads, reads)
+		if store.reads != reads || (store.failure != nil) != (reads > 1) {
+			t.Errorf("the store was read %d times, want %d: %v", store.reads, reads, store.failure)
 		}
 	}
 }
