@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -73,7 +74,10 @@ func TestEveryCallFails(t *testing.T) {
 			// error goes to producers, and names no file.
 			optional := strings.Contains(hit, logfile.SegmentListFile) || strings.Contains(hit, logfile.BorderFile) || strings.Contains(hit, logfile.ResumeFile)
 			refused := c.err == syscall.ENOSPC && optional && errors.Is(err, ErrFull)
-			if err != nil && !refused && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
+			// The check before a truncation takes a sector that it can't read for damage.
+			_, damaged := errors.AsType[*logfile.CorruptError](err)
+			unreadable := c.err == syscall.EIO && strings.HasPrefix(hit, "read ") && damaged && errors.Is(err, kerr.KafkaStorageError)
+			if err != nil && !refused && (!errors.Is(err, c.err) && !unreadable || !strings.Contains(err.Error(), "data/d")) {
 				t.Errorf("%v at %s: the error doesn't name what failed: %v", c.err, hit, err)
 			}
 			w.fsys.SetFault(nil)
