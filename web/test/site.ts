@@ -47,6 +47,7 @@ test("each link leads to a file and a heading", () => {
 test("the search finds the right page among the first three", async () => {
   const page = await open(url);
   await page.getByRole("button", { name: "Search" }).click();
+  const missed: string[] = [];
   for (const line of readFileSync("../internal/cli/docs/testdata/searches.txt", "utf8").trim().split("\n")) {
     const [words = "", want] = line.split(": ");
     await page.locator("#localsearch-input").fill("");
@@ -54,8 +55,9 @@ test("the search finds the right page among the first three", async () => {
     await page.locator("#localsearch-input").fill(words);
     await page.locator("a.result").first().waitFor();
     const first = (await page.locator("a.result").evaluateAll((all) => all.map((a) => (a as HTMLAnchorElement).pathname))).slice(0, 3);
-    assert.ok(first.includes(`/${want}.html`), `${words}: ${first}`);
+    if (!first.includes(`/${want}.html`)) missed.push(`${words}: ${first}`);
   }
+  assert.deepEqual(missed, []);
 });
 
 test("the navigation works, wide and narrow", async () => {

@@ -103,9 +103,13 @@ func (m *match) rate(wanted []string, rarity []float64, averageLength float64) {
 	}
 }
 
+// fillers say nothing about the subject of a question. The site's search has the same list.
+var fillers = strings.Fields("a an the is are do does can i my we how why what which to of")
+
 // wordsOf returns the stems of a text's words. A key such as min.insync.replicas has several.
 func wordsOf(text string) []string {
 	words := strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	words = slices.DeleteFunc(words, func(word string) bool { return slices.Contains(fillers, word) })
 	for i, word := range words {
 		words[i] = stem(word)
 	}

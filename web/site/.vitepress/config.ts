@@ -58,13 +58,23 @@ export default defineConfig({
     search: {
       provider: "local",
       options: {
+        // The browser gets only the text of these functions, so they can use nothing else.
         miniSearch: {
+          options: {
+            // Leaves out the words of a question, and the usual endings, as highwater docs does.
+            processTerm: (term) =>
+              /^(an?|the|is|are|do|does|can|i|my|we|how|why|what|which|to|of)$/i.test(term)
+                ? null
+                : term
+                    .toLowerCase()
+                    .replace(/(?<=...)(ing|ie[sd]|e[sd]|(?<!s)s|e|y)$/, "")
+                    .replace(/(?<=..)([a-z])\1$/, "$1"),
+          },
           searchOptions: {
-            combineWith: "AND",
-            fuzzy: 0.15,
-            boost: { title: 6, titles: 3, text: 1 },
-            // A page's beginning counts more than a section. The browser gets only this function's text.
-            boostDocument: (_id, _term, fields) => (Array.isArray(fields?.titles) && fields.titles.length === 0 ? 2 : 1),
+            fuzzy: 0.1,
+            boost: { title: 2, titles: 1, text: 1 },
+            // A page's beginning counts more than a section.
+            boostDocument: (_id, _term, fields) => (Array.isArray(fields?.titles) && fields.titles.length === 0 ? 4 : 1),
           },
         },
       },
