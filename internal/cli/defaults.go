@@ -165,7 +165,7 @@ func (d defaults) plan(t *Tool, args []string) (plan, error) {
 	needsNone := line.has("--help", "--version") || line.has(c.offline...)
 	namesOwn := line.has(servers, "--bootstrap-controller") || c.wordNames && len(line.words) > 0
 	if named := line.all(servers); c.advises && !needsNone && len(named) == 1 && named[0] != d.servers {
-		p.note = fmt.Sprintf("These are not the servers of %s. Add %s %s to each command that is advised.", tool.ServersVariable, servers, tool.Printable(named[0]))
+		p.note = fmt.Sprintf("These are not the servers of %s. An advised command for this cluster needs the same connection options.", tool.ServersVariable)
 	}
 	if !takesServers || needsNone || namesOwn {
 		return p, nil

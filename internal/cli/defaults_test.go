@@ -297,7 +297,7 @@ func TestDefaultsStayAwayFromAnotherCluster(t *testing.T) {
 	m := terminal{t: t, servers: v.Addr}
 	m.succeeds("highwater doctor --bootstrap-server "+v.Addr, "Examined 1 broker", "")
 	m.succeeds("highwater doctor --bootstrap-server "+other.Addr, "Examined 1 broker",
-		"These are not the servers of HIGHWATER_BOOTSTRAP_SERVER. Add --bootstrap-server "+other.Addr+" to each command that is advised.\n")
+		"These are not the servers of HIGHWATER_BOOTSTRAP_SERVER. An advised command for this cluster needs the same connection options.\n")
 	script := tooltest.WriteIn(t, t.TempDir(), "restart", `echo "sees <$HIGHWATER_BOOTSTRAP_SERVER>"; exit 1`)
 	roll := "highwater roll --yes --force --restart /bin/sh<" + script + "&&{id}"
 	m.fails(roll, 2, "sees <"+v.Addr+">")
