@@ -53,7 +53,21 @@ type backupScript struct {
 	busy                              int // tasks that must end before the last point
 }
 
-func backUp(w *World) (*RaftCluster, error) {
+func TestBackupWithRivals(t *testing.T) { sweep(t, 10, backUpWithRivals, "points expired") }
+
+func backUp(w *World) (*RaftCluster, error) { return backUpWith(w, func(*backupScript) {}) }
+
+// backUpWithRivals has at least three runs and three expiries at the same time.
+func backUpWithRivals(w *World) (*RaftCluster, error) {
+	return backUpWith(w, func(s *backupScript) {
+		s.rivals = true
+		s.startTools()
+		s.startTools()
+	})
+}
+
+// backUpWith calls more when the tools have begun.
+func backUpWith(w *World, more func(*backupScript)) (*RaftCluster, error) {
 	d := director{w, w.Rand("backup")}
 	g := newRig(d, 0, 3, DataConfig{SegmentBytes: 4000, PartitionBytes: 1 << 20, Properties: map[string]string{}})
 	link := &pairLink{director: d}
@@ -69,10 +83,10 @@ func backUp(w *World) (*RaftCluster, error) {
 	if d.oneIn(3) {
 		s.format = archive.FirstFormat
 	}
-	return g.c, d.play(s.script)
+	return g.c, d.play(func() { s.script(more) })
 }
 
-func (s *backupScript) script() {
+func (s *backupScript) script(more func(*backupScript)) {
 	s.startSource()
 	s.repeat(2*time.Second<<s.rand.IntN(3), s.compactSource)
 	s.repeat(6*time.Second, s.purgeInput)
@@ -83,6 +97,7 @@ func (s *backupScript) script() {
 	if s.rivals {
 		s.startTools()
 	}
+	more(s)
 	s.After(s.upTo(4*time.Second), func() { s.repeat(7*time.Second, s.strikeSource) })
 	s.repeat(10*time.Second, s.readListed)
 	s.After(s.upTo(8*time.Second), func() { s.repeat(40*time.Second, s.upgrade) })
