@@ -71,8 +71,9 @@ var alwaysVarying = []*regexp.Regexp{
 	regexp.MustCompile(`\b(\d+(\.\d+)?(h|ms|m|s|µs|ns))+\b`),                                  // a duration
 }
 
-// usingCluster is the line with which a tool names its default cluster.
-var usingCluster = regexp.MustCompile(`(?m)^Using (cluster \S+|the cluster) at .* \(HIGHWATER_BOOTSTRAP_SERVER\)\.\n`)
+// usingCluster is the line with which a tool names its default cluster, or says that it has
+// another.
+var usingCluster = regexp.MustCompile(`(?m)^(Using (cluster \S+|the cluster) at .* \(HIGHWATER_BOOTSTRAP_SERVER\)|These are not the servers of HIGHWATER_BOOTSTRAP_SERVER\. .*)\.\n`)
 
 // withoutCluster removes that line from an output, unless the page shows it.
 func withoutCluster(output, shown string) string {
