@@ -99,8 +99,8 @@ func (e *expiring) checkThinned() error {
 
 // lastOfPeriod returns the index of the last going point of a kept one's hour or day, or -1.
 func (e *expiring) lastOfPeriod(first Listed) int {
-	for i, l := range slices.Backward(e.Points) {
-		if l.serial > first.serial && e.keep.samePeriod(first, l) {
+	for i := len(e.Points) - 1; i >= 0 && e.Points[i].serial > first.serial; i-- {
+		if e.keep.samePeriod(first, e.Points[i]) {
 			return i
 		}
 	}
