@@ -275,10 +275,23 @@ func (r *Replica) discards(log *storage.Log, to kafka.Offset) bool {
 	if pending && to > (Copy{r}).Shared(Position{Offset: end}, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End}) {
 		return false // its leader has yet to save the records from the fork on
 	}
-	cleaned := (p.mode == copying || p.Epoch > 0) && to < log.EverCleanedTo()
+	cleaned := (p.mode == copying || p.Epoch > 0) && to < seenByCleaners(log, p.mode)
 	dropsOwnRecords := to < end && !r.copied(log, to)
 	forked := p.mode == copying && log.Compacted() && (f.Exceeded || dropsOwnRecords)
 	return cleaned || forked
+}
+
+// seenByCleaners returns the offset below which compaction may have seen the records of a log.
+//
+// The border shows the work of other cleaners, but it may be too high. A copy that catches up has
+// the border of its source, and a cut raises it above the batches that it writes again. A replica
+// in the ISR would then empty its log after a mere change of leader. So the border counts only on a
+// standby, whose source sends everything again, and only for committed records.
+func seenByCleaners(log *storage.Log, in mode) kafka.Offset {
+	if in != copying {
+		return log.OwnCleanedTo()
+	}
+	return max(log.OwnCleanedTo(), min(log.EverCleanedTo(), log.HighWatermark()))
 }
 
 // firstToSave returns from where the log at p must be saved before truncateOrDiscard.

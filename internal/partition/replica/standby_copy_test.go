@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -55,6 +56,42 @@ func TestForkedLogWithoutCleanedOffset(t *testing.T) {
 	f(pair.State{}, true, 10)
 	f(pair.State{Epoch: 100}, false, 10)
 	f(pair.State{Epoch: 100}, true, 0)
+}
+
+// The border of a log can lie above records that no cleaner has seen: a cut drops records from the
+// batches that it writes again, and a copy that catches up gets the border of its source. A replica
+// in the ISR must not empty its log when a new leader lacks such batches.
+func TestTruncationBelowBorder(t *testing.T) {
+	f := func(in mode, from border.Source, highWatermark, wantEnd int64) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(20)))
+		m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+		m.set.pairing.Store(&pairing{mode: in})
+		if in != copying {
+			m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100}, mode: in})
+		}
+		r := m.replica(0)
+		at, _ := r.Position()
+		o := record.DefaultBatchOptions(20)
+		o.LeaderEpoch = at.LeaderEpoch
+		b := record.NewBuilder(o)
+		b.Append(t0.UnixMilli(), nil, nil)
+		b.SetLastOffset(24)
+		thinned, err := b.Build()
+		m.must(errors.Join(err, r.AppendFetched(t0, at, Fetched{Records: thinned, HighWatermark: highWatermark, Border: from})))
+		fork := replication.EpochEnd{Epoch: at.LastEpoch, End: 20}
+		at, _ = r.Position()
+		if end, err := r.TruncateDiverging(t0, at, fork); err != nil || end != wantEnd {
+			t.Errorf("in mode %d, with high watermark %d, the log ends at %d, want %d: %v", in, highWatermark, end, wantEnd, err)
+		}
+	}
+	ofCut, ofSource := border.Source{Offset: 25, Sent: true}, border.Source{Offset: 1000, Sent: true}
+	f(closed, ofCut, 20, 20)
+	f(open, ofCut, 20, 20)
+	f(closed, ofSource, 25, 20) // the cut of an incomplete copy
+	f(copying, ofSource, 20, 20)
+	f(copying, ofSource, 25, 0) // the source has lost records that its cleaner had seen
 }
 
 // Without a receipt, the leader may not have saved anything yet, and this follower may lead next.

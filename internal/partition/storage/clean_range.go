@@ -38,11 +38,13 @@ func (r *CleanRange) Ratio() float64 {
 // is -1 if the log was never cleaned.
 func (l *Log) CleanedTo() kafka.Offset { return l.cleaned.Load() }
 
-// EverCleanedTo returns the offset below which a cleaner may have removed records. It is above
-// CleanedTo if compaction has restarted, or if the log has copied one that was cleaned further.
-func (l *Log) EverCleanedTo() kafka.Offset {
-	return max(l.cleaned.Load(), l.formerlyCleaned.Load(), l.Border().Offset)
-}
+// OwnCleanedTo returns the offset below which this log's cleaner may have removed records. It is
+// above CleanedTo if compaction has restarted.
+func (l *Log) OwnCleanedTo() kafka.Offset { return max(l.cleaned.Load(), l.formerlyCleaned.Load()) }
+
+// EverCleanedTo is OwnCleanedTo for any cleaner, also that of a log that this one has copied. Like
+// the border, it may be too high.
+func (l *Log) EverCleanedTo() kafka.Offset { return max(l.OwnCleanedTo(), l.Border().Offset) }
 
 // SetCleanedTo is used for a log that replaces another one and takes over its files. The checkpoint
 // is written later.
