@@ -270,6 +270,7 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	if c.Acks != 0 {
 		ack = c.acks.Add()
 	}
+	comparing := rep.Hold().Comparing() // read it first, because it may end at any time
 	a, err := rep.Append(r.Received, v, replica.AppendOptions{Acks: c.Acks, Origin: record.Client, Since: kafka.NoLeaderEpoch, Wakeups: &c.wakeups}, ack)
 	if err != nil {
 		if ack != nil {
@@ -277,6 +278,10 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		}
 		if errors.Is(err, storage.ErrFull) {
 			return explained{err}
+		}
+		if comparing && errors.Is(err, kerr.KafkaStorageError) {
+			// This is part of a healthy election, and Sarama 1.29 never retries that code.
+			return kerr.LeaderNotAvailable.With("%v", err)
 		}
 		return p.refused(err)
 	}
@@ -403,7 +408,8 @@ func (c *produceCall) addError(r *rpc.Request, p *producePart) {
 	case errors.As(err, &withText):
 		p.ErrorMessage = kerr.Message(err)
 	}
-	if r.Version < 4 && (errors.Is(err, storage.ErrFull) || err == errStalled) {
+	held := p.ErrorCode == kerr.KafkaStorageError.Code && p.replica != nil && p.replica.Hold().Refuses()
+	if r.Version < 4 && (errors.Is(err, storage.ErrFull) || err == errStalled || held) {
 		p.ErrorCode = kerr.NotLeaderOrFollower.Code // these clients don't know the code, and would give up
 	}
 	if p.ErrorCode == kerr.NotLeaderOrFollower.Code && r.Version >= 10 {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -370,4 +372,35 @@ func TestProducePooling(t *testing.T) {
 		t.Errorf("%d acknowledged, %d timed out", len(acknowledged), timedOut)
 	}
 	t.Logf("%d acknowledged, %d timed out", len(acknowledged), timedOut)
+}
+
+// Sarama 1.29 gives up on KAFKA_STORAGE_ERROR in any version, and other clients don't know that
+// code below version 4.
+func TestProduceToHeldTieredLeader(t *testing.T) {
+	w := newWorld(t, func(o *replica.Options) { o.Remote = struct{ replica.Remote }{} })
+	w.config.Log.Tier.Mode = storage.TierOn
+	w.topic(1, "a", 1, 2, 1)
+	w.lead(1, 0, 1)
+	f := func(version, want int16) {
+		t.Helper()
+		if got := w.produce(produceOf(version, 1, to{1, "a", 0, batchOf(t, "x")})).Topics[0].Partitions[0].ErrorCode; got != want {
+			t.Errorf("Produce %d: %v, want %v", version, kerr.ForCode(got), kerr.ForCode(want))
+		}
+	}
+	f(3, kerr.LeaderNotAvailable.Code)
+	f(7, kerr.LeaderNotAvailable.Code)
+
+	rep, err := w.set.Lookup("a", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rep.Hold().Refuse("remote storage has more records")
+	f(3, kerr.NotLeaderOrFollower.Code)
+	f(7, kerr.KafkaStorageError.Code)
+
+	rep.Hold().Release()
+	f(7, 0)
+	if end := w.end("a"); end != 1 {
+		t.Errorf("the log ends at %d", end)
+	}
 }

@@ -45,7 +45,7 @@ type world struct {
 	replaceable bool // broker 1 is cut off
 }
 
-func newWorld(t testing.TB) *world {
+func newWorld(t testing.TB, changes ...func(*replica.Options)) *world {
 	t.Helper()
 	w := &world{t: t, fsys: vfs.NewMem(), config: replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, now: start}
 	w.conn = &rpc.Conn{ID: "test", Listener: "PLAINTEXT", Principal: "User:ANONYMOUS", Remote: netip.MustParseAddrPort("192.0.2.7:5000")}
@@ -55,6 +55,9 @@ func newWorld(t testing.TB) *world {
 	o.Alter = func(_ *replica.Replica, c *replication.ISRChange) { w.alters = append(w.alters, c) }
 	o.Replaceable = func(*replication.Leader) bool { return w.replaceable }
 	o.Count = true
+	for _, change := range changes {
+		change(&o)
+	}
 	w.set = replica.NewSet(o)
 	w.Broker = &Broker{
 		CoordinatorPartition: func(t *metadata.Topic, key string) int32 { return kafka.CoordinatorPartition(key, int32(t.Len())) },
