@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -61,10 +62,14 @@ func movesOffsets(image *metadata.Image, changes *metadata.Changes) bool {
 // settleKept returns the records that save the offsets of kept topics, return them to restored
 // ones, and remove those of erased ones. It needs only the image, so a shard may miss any change.
 // Each copy precedes the tombstone of its original, because the records may span batches.
-func (s *Shard) settleKept() []coordinator.Record {
+func (s *Shard) settleKept() []coordinator.Record { return s.settleKeptAt(nil) }
+
+// settleKeptAt is settleKept for the write that also has the records of clampToForks. Those are not
+// replayed yet, and a copy of the old offset would never be moved back.
+func (s *Shard) settleKeptAt(forks pair.Forks) []coordinator.Record {
 	anyKept := kept.Any(s.image)
 	return recordsByGroup(s.offsets.groups, func(group string, topics groupOffsets) []coordinator.Record {
-		m := offsetMoves{s: s, group: group, anyKept: anyKept}
+		m := offsetMoves{s: s, group: group, anyKept: anyKept, forks: forks}
 		for _, saved := range []bool{false, true} { // originals may be newer than their copies
 			for i := range topics {
 				if isSaved(topics[i].name) == saved {
@@ -81,6 +86,7 @@ type offsetMoves struct {
 	s               *Shard
 	group           string
 	anyKept         bool
+	forks           pair.Forks // may be nil
 	saves, restores []coordinator.Record
 	written         map[kafka.TopicPartition]bool
 	drop            []kafka.TopicPartition
@@ -90,7 +96,7 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 	s := m.s
 	named := s.image.Topic(t.name)
 	for n, p := range t.all() {
-		o := p.committed
+		o := s.clamped(m.forks, m.group, t.name, n, p)
 		if !p.has() {
 			o = p.pending[0].offset
 		}

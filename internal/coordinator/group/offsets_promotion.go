@@ -13,8 +13,7 @@ import (
 
 // clampToForks returns the records that move offsets back to where a promoted standby's logs ended.
 // Otherwise a consumer would skip the new records below its offset.
-func (s *Shard) clampToForks() (out []coordinator.Record) {
-	forks := pair.Index(pair.Receipt.Read(s.image))
+func (s *Shard) clampToForks(forks pair.Forks) (out []coordinator.Record) {
 	if forks == nil {
 		return nil
 	}
@@ -22,28 +21,32 @@ func (s *Shard) clampToForks() (out []coordinator.Record) {
 		m := offsetMoves{s: s, group: group}
 		for _, t := range s.offsets.groups[group] {
 			for n, p := range t.all() {
-				o := p.committed
-				if !p.has() || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
-					continue
-				}
-				id, isKept := o.topic, s.isKept(t.name, p)
-				if isKept {
-					id = s.owner(t.name, &o)
-				} else if named := s.image.Topic(t.name); id.IsZero() && named != nil {
-					id = named.ID
-				}
-				f := forks.Of(id, n)
-				if _, listed := forks[f.TopicIDPartition]; isKept && !listed {
-					continue
-				}
-				if o.offset > f.End || o.leaderEpoch > int32(f.LastEpoch) {
-					o.offset, o.leaderEpoch = min(o.offset, f.End), min(o.leaderEpoch, int32(f.LastEpoch))
+				if o := s.clamped(forks, group, t.name, n, p); o != p.committed {
 					m.write(&out, t.name, n, &o)
 				}
 			}
 		}
 	}
 	return out
+}
+
+// clamped returns a committed offset as it is after clampToForks. forks may be nil.
+func (s *Shard) clamped(forks pair.Forks, group, topic string, n int32, p *partitionOffsets) offset {
+	o := p.committed
+	if forks == nil || !p.has() || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
+		return o
+	}
+	id, isKept := o.topic, s.isKept(topic, p)
+	if isKept {
+		id = s.owner(topic, &o)
+	} else if named := s.image.Topic(topic); id.IsZero() && named != nil {
+		id = named.ID
+	}
+	f := forks.Of(id, n)
+	if _, listed := forks[f.TopicIDPartition]; listed || !isKept {
+		o.offset, o.leaderEpoch = min(o.offset, f.End), min(o.leaderEpoch, int32(f.LastEpoch))
+	}
+	return o
 }
 
 // holdsRestoredOffsets reports whether no offset may expire, because the cluster was restored from

@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
@@ -30,4 +32,36 @@ func TestRestoredOffsetsStay(t *testing.T) {
 	f(pair.State{Restore: pair.Restore{Finished: w.Now.UnixMilli()}}.Record(), "1")
 	f(hold(new("true")), "1")
 	f(hold(nil), "-1")
+}
+
+// The cut can leave an offset under the name of a topic that was deleted and created again. The
+// same load then moves it back to the fork, and saves it for an undelete.
+func TestSavedOffsetIsNotAheadOfFork(t *testing.T) {
+	w := newClassicWorld(t)
+	delta := w.withTopicT()
+	w.commit("g", "", nil, -1, 9, 100)
+
+	old := kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Deleted: w.Now.UnixMilli()}
+	for _, r := range old.Write(kept.Layout{}) {
+		metadatatest.Replay(t, delta, r)
+	}
+	metadatatest.Replay(t, delta, &schema.RemoveTopicRecord{TopicID: old.ID},
+		metadatatest.Topic(2, "t"), metadatatest.Partition(2, 0, 1),
+		metadatatest.Topic(3, kafka.ConsumerOffsetsTopic), metadatatest.Partition(3, 0, 1))
+	before, _ := delta.Apply()
+	promoted := pair.State{Role: pair.Primary, Promotion: pair.Promotion{Epoch: 100}}
+	receipt := []pair.Fork{
+		{TopicIDPartition: kafka.TopicIDPartition{TopicID: old.ID}, End: 90, Kept: true},
+		{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(3)}, End: kafka.Offset(len(w.Written))},
+	}
+	for _, r := range promoted.Write(before, map[pair.List][]pair.Fork{pair.Receipt: receipt}) {
+		metadatatest.Replay(t, delta, r)
+	}
+	after, _ := delta.Apply()
+	w.SetImage(after, new(metadata.Changes)) // a standby has no shards that could see the changes
+	w.Restart()
+
+	if saved := w.Shard.offsets.get("g", savedPrefix+old.ID.String(), 0); saved == nil || saved.committed.offset != 90 {
+		t.Errorf("the saved offset is %+v, want 90", saved)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -130,7 +131,8 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 		}
 		g.loaded(s, now, &out)
 	}
-	if moves := append(s.clampToForks(), s.settleKept()...); moves != nil {
+	forks := pair.Index(pair.Receipt.Read(image))
+	if moves := append(s.clampToForks(forks), s.settleKeptAt(forks)...); moves != nil {
 		out.Records, out.Write = append(out.Records, moves...), coordinator.Split{}
 	}
 	if removals := s.removeInheritedMembers(now); removals != nil {
