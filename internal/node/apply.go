@@ -52,6 +52,10 @@ func (u *update) reconfigured() bool { return u.oldConfig != nil }
 func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	n.applyMu.Lock()
 	defer n.applyMu.Unlock()
+	if err := n.checkNewLevels(image); err != nil {
+		n.fail(err)
+		return
+	}
 	u := &update{old: old, image: image, changes: changes}
 	for _, apply := range n.appliers {
 		if apply != nil {

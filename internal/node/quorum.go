@@ -78,7 +78,7 @@ func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) 
 		return nil, m.lostError(err)
 	}
 	if m.static.IsController {
-		if err := checkBootstrap(m.dirs.fs, m.static.MetadataLogDir); err != nil {
+		if _, _, _, err := raftloop.ReadBootstrap(m.dirs.fs, m.static.MetadataLogDir); err != nil {
 			return nil, m.metadataError(err)
 		}
 	}
@@ -91,8 +91,6 @@ func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) 
 			o.Endpoints[i].Host = m.hostName
 		}
 	}
-	found := level{from: "the metadata log in " + m.static.MetadataLogDir}
-	o.Scan, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = m.dirs.fs, newRand(), logging.Named(m.log, logging.Quorum), m.peers
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		l, notes, err := raftloop.OpenStorageLog(dir, &o, recoveryPoint, time.Now())

@@ -62,6 +62,7 @@ func validate(c *config.Broker, disk vfs.FS, store tiered.Store) []refusal {
 	}
 	v.checkSecurity()
 	if formatted(disk, c.MetadataLogDir) { // otherwise the start asks for that first
+		v.add("", checkStoredLevels(disk, c))
 		v.checkOwnRights()
 		v.checkOwnSCRAMUser()
 	}
@@ -523,7 +524,7 @@ func (e *StartError) Unwrap() error { return e.Err }
 func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
-	err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
+	_, err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
 		at.Offset++
 		if bad == nil {
 			bad = delta.ReplayBytes(at, value)

@@ -208,16 +208,7 @@ var damages = []damage{
 			t.Fatal(err)
 		}
 	}, is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It is that of the metadata log in .*one`},
-	{name: "formatted by a later Kafka", do: on("{ONE}/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. .*one/__cluster_metadata-0/00000000000000000000-0000000000\.checkpoint`},
-	{name: "formatted by a later Kafka, in the file of older ones", do: func(t *testing.T, one, _ string) {
-		b, err := os.ReadFile(one + "/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint")
-		if err == nil {
-			err = os.WriteFile(one+"/bootstrap.checkpoint", laterLevel(b), 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}, is: refusedStart, says: `No MetadataVersion with feature level 9999\. .*one/bootstrap\.checkpoint`},
+	{name: "formatted by a later Kafka", do: on("{ONE}/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It is that of the metadata log in .*one`},
 
 	{name: "the recovery points are garbage", do: on("{ONE}/recovery-point-offset-checkpoint", garbage), is: served, says: `one/recovery-point-offset-checkpoint is corrupt`},
 	{name: "the recovery points are garbage, after a kill", killed: true, do: on("{ONE}/recovery-point-offset-checkpoint", garbage), is: served, says: `one/recovery-point-offset-checkpoint is corrupt`},

@@ -23,11 +23,8 @@ type Options struct {
 	// __cluster_metadata-0 is created in it.
 	MetadataLogDir string
 	// Scan, if set, is called while the replica opens, with the value of each record in the
-	// newest snapshot and in the log after it. It must not retain the value's memory. Admit, if
-	// set, is called after the last record, before this node votes, leads or writes. If it returns
-	// an error, the replica does not open.
-	Scan  func(value []byte)
-	Admit func() error
+	// newest snapshot and in the log after it. It must not retain the value's memory.
+	Scan func(value []byte)
 	// OpenLog opens the log in dir. The log is known to be durable below recoveryPoint, which is
 	// the offset of the newest snapshot, or 0 if there is none. See OpenStorageLog.
 	OpenLog func(dir string, recoveryPoint kafka.Offset) (Log, error)

@@ -220,9 +220,6 @@ func (r *Replica) recover(now time.Time) (state raft.LogState, committed kafka.O
 	}
 	found, err := r.scan(from, r.opt.Scan)
 	state.Control = append(state.Control, found.control...)
-	if err == nil && r.opt.Admit != nil {
-		err = r.opt.Admit()
-	}
 	return state, found.committed, err
 }
 
