@@ -81,7 +81,8 @@ func verifyReplicas(e *tool.Env) error {
 	if bytes < 1 || millis < 0 || timestamp < -2 {
 		return t.Usage("--fetch-size must be at least 1, --max-wait-ms at least 0, and --time at least -2.")
 	}
-	a, err := e.NewAdmin(props)
+	// With the id of the other tools, it would count as the reader of a group that they have reset.
+	a, err := e.NewAdmin(append([]client.Property{{Key: "client.id", Value: "replica-verification"}}, props...))
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/highwater/highwater/highwatertest"
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
@@ -155,4 +157,21 @@ func TestClientsLeavesOutBrokers(t *testing.T) {
 	}
 	c.Produce(t.Context(), &kgo.Record{Topic: "t"}, nil)
 	v.Await("\n1 ", RunClients)
+}
+
+// Under the default client id of the tools, replica-verification would count as the reader of each
+// group whose offsets a tool has reset.
+func TestVerificationHasItsOwnClientID(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("orders")
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() {
+		args := []string{"--broker-list", v.Addr, "--max-wait-ms", "10"}
+		admin.RunReplicaVerification(&tool.Env{Name: "kafka-test", Args: args, Stdout: io.Discard, Stderr: io.Discard, Context: ctx, Stoppable: func() {}})
+	})
+	v.Await("replica-verification", RunClients, "--topic", "orders")
 }
