@@ -3,7 +3,6 @@ package capture
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
@@ -79,10 +78,10 @@ func (r *runner) describeDropped(s *archive.State) {
 	s.Dropped, s.Deleted, s.Skipped = slices.Clone(r.dropped), slices.Clone(r.deleted), slices.Clone(r.skipped)
 	names := map[backup.LackKind][]string{}
 	for _, lack := range r.notices {
-		if strings.HasSuffix(lack.Text, restoreEarlier) {
-			s.Notices = append(s.Notices, lack)
+		if lack.Text == droppedTexts[lack.Kind]+restoreDropped {
+			names[lack.Kind] = slices.Clone(lack.Names) // the new names join it
 		} else {
-			names[lack.Kind] = slices.Clone(lack.Names)
+			s.Notices = append(s.Notices, lack)
 		}
 	}
 	for _, p := range slices.Concat(r.departed, r.partitions) {
