@@ -24,6 +24,9 @@ type topic struct{ *Options }
 // pageBytes is the size of a fetch: several thousand records.
 const pageBytes = 1 << 20
 
+// maxChecks is more fetches than a leader needs to check the largest segment.
+const maxChecks = 200
+
 var errUnanswered = errors.New("the response lacks the partition")
 
 // withFix converts an error code.
@@ -136,16 +139,22 @@ func (l leader) fetch(ctx context.Context, page *remote.Page) error {
 	req.ReplicaID, req.ReplicaState.ID, req.SessionEpoch, req.MaxBytes = extension.RepairReplicaID, extension.RepairReplicaID, -1, pageBytes
 	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset, q.LastFetchedEpoch, q.PartitionMaxBytes = l.partition, l.epoch, page.Next.Offset, int32(page.Next.LastEpoch), pageBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: kafka.RemoteLogMetadata, TopicID: l.topicID, Partitions: []kmsg.FetchRequestTopicPartition{q}}}
-	resp, err := askLeader[*kmsg.FetchResponse](ctx, l, req)
-	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return cmp.Or(err, errUnanswered)
+	for tries := 1; ; tries++ {
+		resp, err := askLeader[*kmsg.FetchResponse](ctx, l, req)
+		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			return cmp.Or(err, errUnanswered)
+		}
+		p := &resp.Topics[0].Partitions[0]
+		page.Restart = p.ErrorCode == kerr.OffsetOutOfRange.Code || p.DivergingEpoch.EndOffset >= 0
+		if page.Restart {
+			return nil
+		}
+		// The leader sends only its border while it checks a digest, a part for each fetch.
+		checking := len(p.RecordBatches) == 0 && extension.FetchBorder.IsSet(&p.UnknownTags)
+		if !checking || page.Next.Offset >= page.End || tries == maxChecks {
+			return cmp.Or(withFix(p.ErrorCode), addBatches(page, p.RecordBatches))
+		}
 	}
-	p := &resp.Topics[0].Partitions[0]
-	page.Restart = p.ErrorCode == kerr.OffsetOutOfRange.Code || p.DivergingEpoch.EndOffset >= 0
-	if page.Restart {
-		return nil
-	}
-	return cmp.Or(withFix(p.ErrorCode), addBatches(page, p.RecordBatches))
 }
 
 func addBatches(page *remote.Page, batches []byte) error {

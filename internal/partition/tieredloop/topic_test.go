@@ -1,0 +1,38 @@
+package tieredloop
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/record/recordtest"
+)
+
+// A leader sends only its border while it checks the digest of a segment.
+func TestFetchWaitsForDigestCheck(t *testing.T) {
+	f := func(end kafka.Offset, checks, wantFetches, wantRecords int) {
+		t.Helper()
+		fetches := 0
+		send := func(_ kafka.BrokerID, _ kmsg.Request, done func(kmsg.Response, error)) {
+			p := kmsg.NewFetchResponseTopicPartition()
+			extension.FetchBorder.Set(&p.UnknownTags, make([]byte, 8))
+			fetches++
+			if fetches > checks {
+				p.RecordBatches = recordtest.Batch(t, recordtest.Plain(), 1000, "v")
+			}
+			done(&kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil)
+		}
+		page := remote.Page{End: end}
+		err := leader{Options: &Options{Send: send}}.fetch(t.Context(), &page)
+		if err != nil || fetches != wantFetches || len(page.Values) != wantRecords {
+			t.Errorf("%d checks: got %d records with %d fetches, want %d with %d: %v", checks, len(page.Values), fetches, wantRecords, wantFetches, err)
+		}
+	}
+	f(1, 0, 1, 1)
+	f(1, 3, 4, 1)
+	f(1, 1000, maxChecks, 0)
+	f(0, 1000, 1, 0) // the border may lie above the end
+}
