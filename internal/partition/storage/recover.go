@@ -876,7 +876,9 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 // ended once, but doesn't.
 func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
 	// The border is written before a gap is appended. For a synced batch, a scan decides later.
-	if next >= l.recoveryPoint && !l.Border().Allows(border.Span{First: next, End: b.FirstOffset}) {
+	// If the checkpoint was lost, any batch may be synced.
+	unsynced := l.listed.Load() && next >= l.recoveryPoint
+	if unsynced && !l.Border().Allows(border.Span{First: next, End: b.FirstOffset}) {
 		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must begin at %d", b.FirstOffset, next)
 	}
 	end := next + b.LastOffset + 1 - b.FirstOffset

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -33,5 +36,31 @@ func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
 				t.Fatalf("gap %d, bit %d of batch %d: %d of %d bytes are left (%v); the start returned %v", gap, at, batch, len(after), len(before), err, started)
 			}
 		}
+	}
+}
+
+// scanLog checks every segment, as the scrub does.
+func scanLog(t *testing.T, l *Log) {
+	t.Helper()
+	for from := kafka.Offset(0); from != kafka.NoOffset; {
+		var err error
+		from, err = l.Health().CheckSegment(from, time.Now(), func(int) error { return nil })
+		must(t, err)
+	}
+}
+
+// The border says nothing about a gap below the log start offset. Without the checkpoint of the
+// recovery points, synced batches look as if they were not.
+func TestGapBelowStartWithoutRecoveryPoint(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	logWithGaps(t, fsys, "p pPpppp")
+	d, l, _ := reopen(t, fsys, c)
+	l.hw.Store(l.EndOffset())
+	_, err := l.AdvanceStartOffset(3)
+	must(t, err)
+	scanLog(t, l)
+	must(t, d.Abandon(), fsys.Remove("d/"+logfile.RecoveryPointsFile))
+	if _, l, _ = reopen(t, fsys, c); l.EndOffset() != 7 {
+		t.Errorf("the log ends at %d, want 7", l.EndOffset())
 	}
 }
