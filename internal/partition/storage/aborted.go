@@ -330,7 +330,9 @@ func (l *Log) openBefore(segments []*segment.Segment, i int) (*producer.State, e
 		if logfile.UnlessCorrupt(err) != nil {
 			return nil, err
 		}
-		missing := !l.mayBeCleaned(segments[next].Base) && r.Records < segments[next+1].Base-segments[next].Base
+		// The border alone doesn't tell, because it also rises above offsets that were lost.
+		cleaned := l.Compacted() && l.mayBeCleaned(segments[next].Base)
+		missing := !cleaned && r.Records < segments[next+1].Base-segments[next].Base
 		damage = cmp.Or(damage, err)
 		if damage == nil && !missing {
 			continue

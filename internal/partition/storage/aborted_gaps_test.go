@@ -111,6 +111,23 @@ func TestRebuildKeepsLostMarkers(t *testing.T) {
 	f("dpcda p", []span{{3, 4}}, span{0, 1}, span{3, 4})
 }
 
+// The border of a log that isn't compacted may lie above a lost marker. A producer snapshot still
+// knows that the transaction has ended.
+func TestRebuildAboveLostMarker(t *testing.T) {
+	fsys := vfs.NewMem()
+	logWithGaps(t, fsys, "dCp da p")
+	d, l, _ := reopen(t, fsys, DefaultConfig())
+	scanLog(t, l)
+	must(t, d.Close(1), fsys.Remove("d/f-0/"+logfile.SegmentName(3, logfile.TxnIndexSuffix)))
+	_, l, _ = reopen(t, fsys, DefaultConfig())
+	s, err := l.Read(3, 1<<20, true, l.EndOffset())
+	must(t, err)
+	defer s.Release()
+	if got, err := l.AbortedTxns(nil, &s); err != nil || !slices.Equal(got, []AbortedTxn{{8, 3}}) {
+		t.Errorf("the aborts are %v, want one from offset 3: %v", got, err)
+	}
+}
+
 // Damage in an earlier segment doesn't excuse an entry that later batches contradict.
 func TestRebuildGoesPastDamage(t *testing.T) {
 	fsys := vfs.NewMem()
