@@ -562,7 +562,7 @@ func TestMutants(t *testing.T) {
 	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "border/border.go", `case from.Sent &&`, `case false &&`)
 	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
 	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
-	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "storage/recover.go", `if next >= l.recoveryPoint && !l.Border()`, `if false && !l.Border()`)
+	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "storage/recover.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
 	add("CopyUnchecked", "a segment with gaps is checked before it is copied", movedBeforeCopyModel, "segment/digest_check.go", `case c.listed == 0:`, `case true:`)
 	for _, m := range rareTruncations {
 		all, runs[m.Name] = append(all, m), truncationModel
