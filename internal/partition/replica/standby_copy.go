@@ -170,10 +170,16 @@ func (c Copy) Shared(p Position, source replication.EpochEnd) kafka.Offset {
 // Rewind saves the records from an offset on, and truncates them. If they can't be saved, it
 // changes nothing.
 func (c Copy) Rewind(now time.Time, p Position, to kafka.Offset) error {
-	if err := c.save(p, c.firstToSave(p, to)); err != nil {
+	saved := c.firstToSave(p, to)
+	if err := c.save(p, saved); err != nil {
 		return err
 	}
-	return c.reset(p, func(log *storage.Log) error { return c.truncateOrDiscard(log, to, now) })
+	return c.reset(p, func(log *storage.Log) error {
+		if c.firstToSave(p, to) < saved { // the next attempt saves more
+			return ErrSuperseded
+		}
+		return c.truncateOrDiscard(log, to, now)
+	})
 }
 
 func (c Copy) save(p Position, to kafka.Offset) error {
@@ -250,11 +256,12 @@ func (c Copy) resetIn(in mode, p Position, change func(*storage.Log) error) erro
 		c.role.Store(&role{leader: kafka.NoBroker, epoch: p.LeaderEpoch + 1, resigned: true})
 		c.resignLocked(kerr.NotLeaderOrFollower)
 		a.consumers, a.followers = true, true
-		if err := change(c.Log()); err != nil {
+		err := change(c.Log())
+		if err != nil && !errors.Is(err, ErrSuperseded) {
 			return c.logErrorLocked(err)
 		}
 		c.followHighWatermarkLocked(c.Log(), c.highWatermark.Load())
-		return nil
+		return err
 	})
 }
 

@@ -134,6 +134,23 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 }
 
 // A leader proposes nothing while it waits for a response, so a lost proposal would freeze the ISR.
+// While a doubted leader saves its tail, its cleaned offset or its high watermark can pass the
+// fork. The truncation would then empty the log, of which only the tail was saved.
+func TestRewindSavesWhatItEmpties(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(20)))
+	m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100, Doubted: 1}, mode: copying})
+	c := Copy{m.replica(0)}
+	ro := *c.role.Load()
+	ro.mode = copying
+	c.role.Store(&ro)
+	m.set.opts.Note = func(string, kafka.TopicPartition, error) { c.Log().SetCleanedTo(15) }
+	at, _ := c.Next()
+	if err := c.Rewind(t0, at, 10); !errors.Is(err, ErrSuperseded) || c.Log().EndOffset() != 20 {
+		t.Errorf("the log ends at %d: %v", c.Log().EndOffset(), err)
+	}
+}
+
 func TestLateAbortKeepsISRChange(t *testing.T) {
 	m := newMover(t)
 	m.must(m.open())
