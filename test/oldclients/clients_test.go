@@ -7,15 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 const partitions = 3
+
+// libraries are the old clients. Each has a topic and a group of its name.
+var libraries = []string{"sarama", "sarama-0.10", "kafka-python-0.10", "kafka-node", "java-0.10", "kcat"}
 
 // TestClients lets each library write, read and commit, while a member joins and another leaves.
 func TestClients(t *testing.T) {
@@ -96,7 +101,7 @@ type application struct {
 	t       *testing.T
 	c       *cluster
 	library string
-	members []*member
+	members []*peer.Member
 	written []string
 }
 
@@ -108,17 +113,23 @@ func (c *cluster) startApplication(t *testing.T, library string) *application {
 }
 
 func (a *application) join() {
-	a.members = append(a.members, startMember(a.t, a.c.command(a.t, a.library)))
+	brokers := a.c.Servers()
+	if a.library == "kcat" {
+		brokers = strings.Join(a.c.logins, ",")
+	}
+	cmd, err := peer.MemberCommand(a.library, brokers)
+	must.Succeed(a.t, err)
+	a.members = append(a.members, peer.StartMember(a.t, cmd))
 }
 
-func (a *application) newest() *member { return a.members[len(a.members)-1] }
+func (a *application) newest() *peer.Member { return a.members[len(a.members)-1] }
 
 // write has a value written to each partition.
 func (a *application) write() {
 	for p := range partitions {
 		value := fmt.Sprint(p, " number ", len(a.written))
 		a.written = append(a.written, value)
-		if _, err := fmt.Fprintln(a.newest().input, value); err != nil {
+		if _, err := fmt.Fprintln(a.newest().Input, value); err != nil {
 			a.t.Errorf("%s: %v", a.library, err)
 		}
 	}
@@ -147,12 +158,12 @@ func (a *application) progress() {
 func (a *application) awaitValues() {
 	a.t.Helper()
 	wait.For(a.t, "the values of "+a.library, func() error {
-		if !a.newest().running() {
+		if !a.newest().Running() {
 			return wait.Final(errors.New("the client has exited"))
 		}
 		var read []string
 		for _, m := range a.members {
-			read = append(read, m.values()...)
+			read = append(read, m.Values()...)
 		}
 		slices.Sort(read)
 		read = slices.Compact(read)
@@ -170,11 +181,11 @@ func (a *application) handOver() {
 	a.join()
 	wait.Until(a.t, "a value for the new member of "+a.library, func() bool {
 		a.progress()
-		return len(a.newest().values()) > 0
+		return len(a.newest().Values()) > 0
 	})
-	a.members[0].leave()
+	a.members[0].Leave()
 	a.progress()
-	if slices.Contains(a.newest().values(), a.written[0]) {
+	if slices.Contains(a.newest().Values(), a.written[0]) {
 		a.t.Errorf("the new member of %s began again at the start", a.library)
 	}
 }

@@ -7,4 +7,7 @@
 // group of that name. It prints each value that it reads, and commits. It also writes each line of
 // its input, to the partition with whose number the line begins. At the end of its input, it leaves
 // the group.
+//
+// If $MEMBER_CA names the PEM file of an authority, a program uses TLS, and logs in as app with the
+// password secret. kafka-node and Java 0.10 can't do that.
 package oldclients

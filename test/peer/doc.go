@@ -12,6 +12,7 @@
 // A Cluster is also the client of a test. Client returns one of franz-go, with the options that the
 // suite has put into ClientOptions. Create, Produce and Committed create, write and read a topic.
 // Run and Await check the exit status and output of one of Highwater's tools.
+// A Member is a process that writes and reads with another library, such as an old one.
 //
 // Start reading at Node in peer.go. The package's goroutines only wait for processes, and end with
 // them.

@@ -203,8 +203,15 @@ func Open(t testing.TB, e Existing) Node {
 // n. version is Kafka's, and empty for the default.
 func SameHome(t testing.TB, n Node, software Software, version string) Node {
 	t.Helper()
+	e := homeOf(n)
+	e.Software, e.Version = software, version
+	return Open(t, e)
+}
+
+// homeOf describes the directory and the ports of a combined node.
+func homeOf(n Node) Existing {
 	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
-	return Open(t, Existing{Software: software, Version: version, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})
+	return Existing{ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())}
 }
 
 // process implements Node.

@@ -58,6 +58,15 @@ func Released(commit string) (string, error) {
 	return bin, os.Rename(filepath.Join(tree, "highwater"), bin)
 }
 
+// Reinstall replaces a stopped node with one that runs a binary of Highwater in the same directory.
+// Unlike an Installation, it leaves the other nodes' next start alone.
+func (c *Cluster) Reinstall(n Node, binary string) Node {
+	c.t.Helper()
+	e := homeOf(n)
+	e.Software, e.Command = Highwater, []string{binary, "server-start", n.Config()}
+	return c.Open(e)
+}
+
 // Installation is a binary at a fixed path, which a test replaces as a package manager would.
 // Running nodes keep the one that they started with.
 type Installation struct {

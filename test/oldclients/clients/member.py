@@ -1,5 +1,6 @@
-"""A member of a group that uses kafka-python, pinned to Kafka 0.10; see ../doc.go."""
+"""A member of a group that uses kafka-python, pinned to the Kafka of its third argument; see ../doc.go."""
 
+import os
 import sys
 import threading
 import time
@@ -7,12 +8,20 @@ import time
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
-brokers, topic = sys.argv[1].split(","), sys.argv[2]
-VERSION = (0, 10)
+brokers, topic, version = sys.argv[1:]
+connection = {"bootstrap_servers": brokers.split(","), "api_version": tuple(map(int, version.split(".")))}
+if authority := os.environ.get("MEMBER_CA"):
+    connection |= {
+        "security_protocol": "SASL_SSL",
+        "ssl_cafile": authority,
+        "sasl_mechanism": "PLAIN",
+        "sasl_plain_username": "app",
+        "sasl_plain_password": "secret",
+    }
 
 
 def write() -> None:
-    producer = KafkaProducer(bootstrap_servers=brokers, api_version=VERSION, acks="all", compression_type="gzip")
+    producer = KafkaProducer(**connection, acks="all", compression_type="gzip")
     for line in sys.stdin:
         while True:
             try:
@@ -27,8 +36,7 @@ writer = threading.Thread(target=write, daemon=True)
 writer.start()
 consumer = KafkaConsumer(
     topic,
-    bootstrap_servers=brokers,
-    api_version=VERSION,
+    **connection,
     group_id=topic,
     auto_offset_reset="earliest",
     auto_commit_interval_ms=200,

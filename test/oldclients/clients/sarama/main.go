@@ -5,6 +5,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"os"
@@ -21,6 +23,11 @@ func main() {
 	c := sarama.NewConfig()
 	if len(os.Args) > 3 {
 		c.Version = must(sarama.ParseKafkaVersion(os.Args[3]))
+	}
+	if authority := os.Getenv("MEMBER_CA"); authority != "" {
+		c.Net.TLS.Enable, c.Net.TLS.Config = true, &tls.Config{RootCAs: x509.NewCertPool()}
+		c.Net.TLS.Config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(authority)))
+		c.Net.SASL.Enable, c.Net.SASL.User, c.Net.SASL.Password = true, "app", "secret"
 	}
 	c.Producer.RequiredAcks = sarama.WaitForAll
 	c.Producer.Return.Successes = true
