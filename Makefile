@@ -1,7 +1,7 @@
 # make help lists the targets. docs/contributors/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together unfriendly containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs site formats
 
 help: ## this text
@@ -165,6 +165,9 @@ together: ## all features at once: in the simulator, and in the history test wit
 	$(long) ./internal/sim -run 'TestTieredDamage|TestStandbyDamage' -first $(SEED) -seeds 2000
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
+
+unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 40 minutes
+	$(long) ./test/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)

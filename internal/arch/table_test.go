@@ -258,6 +258,7 @@ var packages = []row{
 	{"test/migration", tool, "test/manual test/peer"},
 	{"test/tiered", tool, "test/manual test/peer internal/vfs/objstore/objstoretest internal/partition/tiered internal/testkit/fixture"},
 	{"test/standby", tool, "test/manual test/peer internal/security/tlsconf/tlstest"},
+	{"test/unfriendly", tool, "test/peer internal/security/tlsconf/tlstest"},
 	{"test/backup", tool, "test/peer internal/vfs/objstore/objstoretest"},
 	{"test/upgrade", tool, "internal/cluster/controller internal/mirror internal/partition/replica test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "test/manual internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},

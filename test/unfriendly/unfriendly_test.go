@@ -1,0 +1,217 @@
+//go:build integration
+
+package unfriendly
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/peer"
+)
+
+var (
+	duration = flag.Duration("duration", 0, "for how long the faults go on; 0 skips the tests")
+	seed     = flag.Uint64("seed", 1, "chooses the faults")
+)
+
+func init() { flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how long a wait may take") }
+
+const compactedTopic = "prices"
+
+// Dynamic configs that must go before the last release returns.
+const (
+	hintsKey          = "highwater.failover.client.hints.enable"
+	hintsListenersKey = "highwater.failover.client.hints.listeners"
+	slowRequestKey    = "highwater.slow.request.ms"
+)
+
+// The libraries of peer.MemberCommand that the last release serves, and those that it refuses.
+var (
+	servedLibraries  = []string{"java", "kafka-python-0.11"}
+	refusedLibraries = []string{"sarama", "sarama-0.10", "kafka-python-0.10", "kcat"}
+)
+
+// world is everything that takes part in a test. Only the test's goroutine changes it.
+type world struct {
+	t        *testing.T
+	random   *rand.Rand
+	began    time.Time
+	checking time.Duration  // the time that has passed in checks, without faults
+	counts   map[string]int // what has happened, for the summary
+
+	releases  *peer.Installation // its Path has the operator's tools
+	authority *tlstest.Pair
+	sites     []*site  // the primary, and then its standby
+	seeds     []string // the applications' bootstrap servers
+	s3        *peer.S3 // nil unless the topics are tiered
+	backup    *backup
+	down      peer.Node // the process that the test keeps down, or nil
+
+	ledger  *ledger
+	apps    []*application // those that run
+	stalled []*stalledConn
+	// Writers hold quiet for reading during each step, so its owner sees logs that stand still.
+	quiet sync.RWMutex
+}
+
+func TestStandby(t *testing.T) {
+	w := newWorld(t, 1)
+	w.sites = []*site{w.startSite("east", 1, 3), w.startSite("west", 11, 3)}
+	w.standby().await("standby follow --yes --source "+w.primary().nodeAddrs[0], "is the standby")
+	w.live()
+}
+
+func TestTiered(t *testing.T) {
+	w := newWorld(t, 2)
+	w.s3 = peer.StartS3(t, "")
+	w.sites = []*site{w.startSite("east", 1, 3, w.s3.Properties(3)...)}
+	w.live()
+}
+
+func newWorld(t *testing.T, stream uint64) *world {
+	if *duration == 0 {
+		t.Skip("make unfriendly runs it")
+	}
+	t.Parallel()
+	return &world{
+		t: t, random: rand.New(rand.NewPCG(*seed, stream)), began: time.Now(), counts: map[string]int{},
+		releases: peer.InstallLastRelease(t), authority: tlstest.Authority(t, "authority"), ledger: newLedger(),
+	}
+}
+
+func (w *world) primary() *site { return w.sites[0] }
+
+// standby returns nil if there is none.
+func (w *world) standby() *site {
+	if len(w.sites) == 1 {
+		return nil
+	}
+	return w.sites[1]
+}
+
+// live is the story. Its numbers are shares of the duration.
+func (w *world) live() {
+	defer w.summarize()
+	defer w.closeStalled(0)
+	w.seeds = appAddrs(w.sites...)
+	w.grantAccess()
+	w.backup = w.startBackup()
+	keptByOlder, keptByNewer := w.idempotentApp("archive"), w.idempotentApp("journal")
+	w.start(w.idempotentApp("orders"), w.transactionalApp("payments"), w.compactedApp(compactedTopic), w.idleApp("reports"), keptByOlder, keptByNewer)
+	w.start(w.libraryApps(servedLibraries)...)
+	w.sufferUntil(0.12)
+	w.deleteTopic(keptByOlder)
+
+	w.upgrade(0.32)
+	oldClients := w.libraryApps(refusedLibraries)
+	w.start(oldClients...)
+	w.undelete(keptByOlder)
+	w.sufferUntil(0.6)
+	w.checkWithRestore()
+	w.checkStandby()
+	w.alterDefaults("--add-config " + hintsKey + "=true," + hintsListenersKey + "=APPS," + slowRequestKey + "=10000")
+	w.sufferUntil(0.72)
+	w.deleteTopic(keptByNewer)
+
+	w.downgrade(oldClients, 0.92)
+	w.undelete(keptByNewer)
+	w.sufferUntil(1)
+	w.checkWithRestore()
+	w.backup.stop() // that of the last release can't follow a switch
+	w.checkStandby()
+}
+
+// upgrade follows docs/operations/maintenance/upgrade.md: the standby goes first.
+func (w *world) upgrade(until float64) {
+	w.releases.Install(w.releases.Newer)
+	standbyFirst := slices.Clone(w.sites)
+	slices.Reverse(standbyFirst)
+	w.install(w.releases.Newer, standbyFirst, until)
+	w.backup.restart()
+}
+
+// downgrade follows docs/operations/maintenance/downgrade.md, and its section "Back to 0.5.0".
+func (w *world) downgrade(oldClients []*application, until float64) {
+	w.retire(oldClients...)
+	w.alterDefaults("--delete-config " + hintsKey)
+	w.alterDefaults("--delete-config " + hintsListenersKey + "," + slowRequestKey)
+	if w.standby() != nil {
+		w.switchRoles() // back to the cluster with which the backup's store began
+		w.backup.awaitPoint()
+		w.standby().await("standby status", "may lose all that the source took in the last")
+	}
+	w.install(w.releases.Older, w.sites, until)
+	w.releases.Install(w.releases.Older)
+	w.backup.restart()
+}
+
+// install gives a binary to one node after another. The faults go on between the nodes.
+func (w *world) install(binary string, sites []*site, until float64) {
+	from, done := w.elapsed(), 0
+	for _, s := range sites {
+		for _, i := range w.random.Perm(len(s.Nodes)) {
+			s.replace(s.Nodes[i], binary)
+			w.awaitProgress()
+			done++
+			for w.elapsed() < from+(until-from)*float64(done)/float64(len(sites)*len(s.Nodes)) {
+				w.suffer()
+			}
+		}
+	}
+}
+
+// elapsed returns the share of the duration that has passed.
+func (w *world) elapsed() float64 {
+	return float64(time.Since(w.began)-w.checking) / float64(*duration)
+}
+
+// sufferUntil has at least one round of faults.
+func (w *world) sufferUntil(share float64) {
+	for w.suffer(); w.elapsed() < share; {
+		w.suffer()
+	}
+}
+
+func (w *world) switchRoles() {
+	w.awaitProgress()
+	w.standby().await("doctor")
+	w.standby().await("standby switch --dry-run")
+	w.standby().run("standby switch --yes", "is the primary")
+	slices.Reverse(w.sites)
+	w.note("switched", "to", w.primary().name, "with progress after", w.awaitProgress())
+}
+
+func (w *world) alterDefaults(change string) {
+	w.primary().await("configs --alter --entity-type brokers --entity-default " + change)
+}
+
+// deleteTopic ends an application, and deletes its topic, which the cluster keeps.
+func (w *world) deleteTopic(a *application) {
+	w.retire(a)
+	w.alterDefaults("--add-config highwater.deleted.topics.retention.ms=86400000")
+	w.primary().run("topics --delete --topic " + a.name)
+	w.primary().await("undelete --list", a.name)
+	w.ledger.setDeleted(a.name, true)
+	w.note("deleted topic", a.name)
+}
+
+func (w *world) undelete(a *application) {
+	w.primary().await("undelete --dry-run --topic " + a.name)
+	w.primary().run("undelete --yes --topic "+a.name, "Restored")
+	w.ledger.setDeleted(a.name, false)
+	w.note("undeleted topic", a.name)
+	w.start(a)
+}
+
+// note logs and counts an event.
+func (w *world) note(event string, details ...any) {
+	w.t.Helper()
+	w.counts[event]++
+	w.t.Log(append([]any{time.Now().UTC().Format(time.TimeOnly), event}, details...)...)
+}
