@@ -4,11 +4,13 @@ package node
 // rules, or rewrite files whose new meaning it doesn't know.
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
@@ -51,51 +53,87 @@ func checkStoredLevels(disk vfs.FS, c *config.Broker) error {
 		}
 	}
 	l[metadata.KRaftVersionFeature] = kraftVersion
-	return l.check(c, source, " Nothing was changed.")
+	u := l.unsupported(c)
+	if u == nil {
+		return nil
+	}
+	hint := fmt.Sprintf("Nothing was changed. This release supports %s. Start the version that wrote these files, and %s.", u.supported(), u.remedy())
+	if u.unreadable() {
+		hint += " Then let that version run until it has written a snapshot of the metadata, which takes up to an hour."
+	}
+	return &StartError{Class: "java.lang.IllegalArgumentException", Text: fmt.Sprintf("%s It stands in %s", u.text(), source), Hint: hint}
 }
 
-// checkNewLevels checks the levels that a node has learned from the quorum.
+// formatAgain is needed because the node has stored the level, and can't fetch what follows it.
+const formatAgain = "If this start began with freshly formatted directories, empty and format them again before the next one"
+
+// checkNewLevels checks the levels that a node has learned from the quorum. Those of the past don't
+// count, because the cluster may have lowered them since.
 func (n *Node) checkNewLevels(image *metadata.Image) error {
-	return levels(maps.Collect(image.Features())).check(n.static, "the cluster", "")
+	u := levels(maps.Collect(image.Features())).unsupported(n.static)
+	if u == nil {
+		return nil
+	}
+	if current := n.quorum.Status().Current; current == 0 || image.Provenance().Offset+1 < current {
+		return nil
+	}
+	return fmt.Errorf("%s The cluster has that level, and this release supports %s. To add this node, %s. %s", u.text(), u.supported(), u.remedy(), formatAgain)
 }
 
-// check returns an error if the node doesn't support one of the levels. The hint ends with after.
-func (l levels) check(c *config.Broker, source, after string) error {
+// explainLevels adds the likely cause to a registration that the controller has refused.
+func explainLevels(err error) error {
+	if !errors.Is(err, kerr.UnsupportedVersion) {
+		return err
+	}
+	return fmt.Errorf("%w The cluster probably has a feature level from after Kafka 4.4. Lower that level, or install a newer Highwater. %s", err, formatAgain)
+}
+
+// unsupportedLevel is a level of a feature that lies outside a node's range.
+type unsupportedLevel struct {
+	feature                string
+	level, lowest, highest int16
+}
+
+// unsupported returns the first level that the node doesn't support, or nil.
+func (l levels) unsupported(c *config.Broker) *unsupportedLevel {
 	for _, name := range slices.Sorted(maps.Keys(l)) {
 		lo, hi, _ := metadata.SupportedRange(name, c.UnstableFeatureVersionsEnable())
 		if level := l[name]; level != 0 && (level < lo || level > hi) {
-			e := unsupportedLevel(name, level, hi)
-			e.Text += " It is that of " + source
-			e.Hint += after
-			return e
+			return &unsupportedLevel{name, level, lo, hi}
 		}
 	}
 	return nil
 }
 
-func unsupportedLevel(feature string, level, highest int16) *StartError {
-	const newer = "A newer version wrote it; this one supports %s. Start the version that wrote it, run `kafka-features.sh %s` there if it can, or install a newer Highwater."
-	e := &StartError{Class: "java.lang.IllegalArgumentException", Text: fmt.Sprintf("%s %d is not supported.", feature, level)}
-	switch {
-	case feature != metadata.MetadataVersionFeature && highest == 0:
-		e.Hint = fmt.Sprintf(newer, "no "+feature, "disable --feature "+feature)
-		return e
-	case feature != metadata.MetadataVersionFeature:
-		e.Hint = fmt.Sprintf(newer, fmt.Sprintf("%s up to %d", feature, highest), fmt.Sprintf("downgrade --feature %s=%d", feature, highest))
-		return e
+// unreadable reports whether this release can't even replay the record that has set the level.
+func (u *unsupportedLevel) unreadable() bool {
+	return u.feature == metadata.MetadataVersionFeature && !metadata.Version(u.level).Known()
+}
+
+func (u *unsupportedLevel) name(level int16) string {
+	if u.feature == metadata.MetadataVersionFeature {
+		return fmt.Sprintf("%d (%s)", level, metadata.Version(level))
 	}
-	version, latest := metadata.Version(level), metadata.Version(highest)
-	e.Text = fmt.Sprintf("No MetadataVersion with feature level %d. Valid feature levels are from %d to %d.", version, metadata.MinVersion, metadata.LatestVersion)
-	if version.Known() {
-		e.Text = fmt.Sprintf("%s %d (%s) is not supported.", feature, version, version)
+	return fmt.Sprint(level)
+}
+
+func (u *unsupportedLevel) text() string {
+	if u.unreadable() { // Kafka's words
+		return fmt.Sprintf("No MetadataVersion with feature level %d. Valid feature levels are from %d to %d.", u.level, metadata.MinVersion, metadata.LatestVersion)
 	}
-	supported := fmt.Sprintf("%s %d (%s) to %d (%s)", feature, metadata.MinVersion, metadata.MinVersion, latest, latest)
-	e.Hint = fmt.Sprintf(newer, supported, "downgrade --metadata "+latest.String())
-	if version < metadata.MinVersion {
-		e.Hint = "A version before Kafka 3.3 wrote it; this one supports " + supported + ". Raise it with the version that wrote it."
+	return fmt.Sprintf("%s %s is not supported.", u.feature, u.name(u.level))
+}
+
+func (u *unsupportedLevel) supported() string {
+	if u.highest == 0 {
+		return "no " + u.feature
 	}
-	if !version.Known() {
-		e.Hint += " After a change of the level, let that version run until it has written a snapshot of the metadata, which takes up to an hour."
+	return fmt.Sprintf("%s %s to %s", u.feature, u.name(u.lowest), u.name(u.highest))
+}
+
+func (u *unsupportedLevel) remedy() string {
+	if u.level < u.lowest {
+		return fmt.Sprintf("run `kafka-features.sh upgrade --feature %s=%d`", u.feature, u.lowest)
 	}
-	return e
+	return fmt.Sprintf("run `kafka-features.sh downgrade --feature %s=%d`, or install a newer Highwater", u.feature, u.highest)
 }

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -77,13 +78,22 @@ func TestUnknownFeatureLevels(t *testing.T) {
 
 	c := formatWith(t, latestLevel()) // as Kafka 3.9 formats
 	noError(t, os.Rename(firstSnapshot(c), c.MetadataLogDir+"/"+raftloop.BootstrapFile))
-	expectRefusedLevel(t, c, "It is that of "+c.MetadataLogDir+"/"+raftloop.BootstrapFile)
+	expectRefusedLevel(t, c, "It stands in "+c.MetadataLogDir+"/"+raftloop.BootstrapFile)
 
 	c = format(t)
 	voters := raft.VoterSet{}.With(raft.Voter{Key: raft.ReplicaKey{ID: 1, Directory: kafka.UUID{0: 9}}, MaxKRaft: 2})
 	noError(t, os.Remove(firstSnapshot(c)))
 	noError(t, raftloop.FormatBootstrap(osfs.New(""), path.Dir(firstSnapshot(c)), time.Now(), voters, 2))
 	expectRefusedLevel(t, c, "kraft.version 2 is not supported.")
+}
+
+func lowerLevel(t *testing.T, n *node.Node) {
+	t.Helper()
+	const safeDowngrade = 2
+	lower := kadm.FeatureUpdate{Feature: metadata.MetadataVersionFeature, MaxVersionLevel: int16(metadata.LatestProductionVersion), UpgradeType: safeDowngrade}
+	updated, err := kadm.NewClient(client(t, n)).UpdateFeatures(patient(t), false, lower)
+	noError(t, err)
+	noError(t, updated.Error())
 }
 
 // TestLoweredFeatureLevel follows the advice of the refusal. The level with which the cluster was
@@ -97,35 +107,53 @@ func TestLoweredFeatureLevel(t *testing.T) {
 	expectRefusedLevel(t, this, "metadata.version 34 (4.5-IV0) is not supported.")
 
 	n := start(t, newer)
-	lower := kadm.FeatureUpdate{Feature: metadata.MetadataVersionFeature, MaxVersionLevel: int16(metadata.LatestProductionVersion), UpgradeType: 2}
-	updated, err := kadm.NewClient(client(t, n)).UpdateFeatures(patient(t), false, lower)
-	noError(t, err)
-	noError(t, updated.Error())
+	lowerLevel(t, n)
 	stop(t, n)
 	stop(t, start(t, this))
 }
 
-// TestJoinsWithUnknownFeatureLevel starts a controller that learns of the level only from the
-// quorum.
-func TestJoinsWithUnknownFeatureLevel(t *testing.T) {
-	t.Parallel()
-	first := formatWith(t, latestLevel(), allowUnstable)
-	leader := start(t, first)
-	home := t.TempDir()
-	c := configure(t, home, "node.id=2", "process.roles=controller", "listeners=CONTROLLER://127.0.0.1:0",
-		"controller.quorum.voters=", "controller.quorum.bootstrap.servers="+leader.Addr("CONTROLLER"))
+// emptyNode returns the configuration of node 2, which learns the metadata only from a leader.
+func emptyNode(t *testing.T, leader *node.Node, more ...string) *config.Broker {
+	t.Helper()
+	c := configure(t, t.TempDir(), append(more, "node.id=2", "controller.quorum.voters=", "controller.quorum.bootstrap.servers="+leader.Addr("CONTROLLER"))...)
 	noError(t, os.MkdirAll(c.MetadataLogDir, 0o755))
 	meta := "version=1\ncluster.id=node-test-cluster-AAAA\nnode.id=2\ndirectory.id=" + kafka.UUID{0: 8}.String() + "\n"
 	noError(t, os.WriteFile(c.MetadataLogDir+"/meta.properties", []byte(meta), 0o644))
-	n, err := node.Start(patient(t), node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
-	if err == nil {
-		defer n.Kill()
-		select {
-		case err = <-n.Failed():
-		case <-time.After(wait.Patience):
+	return c
+}
+
+var (
+	onlyController = []string{"process.roles=controller", "listeners=CONTROLLER://127.0.0.1:0"}
+	onlyBroker     = []string{"process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0"}
+)
+
+func TestJoinsWithUnknownFeatureLevel(t *testing.T) {
+	t.Parallel()
+	leader := start(t, formatWith(t, latestLevel(), allowUnstable))
+	for _, role := range [][]string{onlyController, onlyBroker} {
+		n, err := node.Start(patient(t), node.Options{Config: emptyNode(t, leader, role...), FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
+		if err == nil {
+			select {
+			case err = <-n.Failed():
+			case <-time.After(wait.Patience):
+			}
+			n.Kill()
+		}
+		if want := "or install a newer Highwater"; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", role[0], err, want)
 		}
 	}
-	if want := "metadata.version 34 (4.5-IV0) is not supported."; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want %q", err, want)
+}
+
+// A new node replays the level that the cluster once had, one small fetch at a time.
+func TestJoinsAfterLoweredFeatureLevel(t *testing.T) {
+	t.Parallel()
+	leader := start(t, formatWith(t, latestLevel(), allowUnstable))
+	admin := kadm.NewClient(client(t, leader))
+	for i := range 20 {
+		_, err := admin.CreateTopic(patient(t), 1, 1, nil, fmt.Sprint("t", i))
+		noError(t, err)
 	}
+	lowerLevel(t, leader)
+	stop(t, start(t, emptyNode(t, leader, append(onlyBroker, "controller.quorum.fetch.max.bytes=1")...)))
 }

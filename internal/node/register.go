@@ -78,7 +78,7 @@ func (n *Node) registerBroker(ctx context.Context) error {
 	go n.watchUplink()
 	if err := u.Await(ctx, lifecycle.Recovery); err != nil {
 		u.Close() // otherwise this broker could still register while the node is stopping
-		return err
+		return explainLevels(err)
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func (n *Node) watchUplink() {
 				text, unreachable := n.watch.reason(n.quorum.Status())
 				err = fmt.Errorf("%w: %s (unreachable: %s)", err, text, unreachable)
 			}
-			n.fail(err)
+			n.fail(explainLevels(err))
 			return
 		}
 		if s, _ := b.uplink.State(); s == lifecycle.ShuttingDown {

@@ -198,7 +198,7 @@ var damages = []damage{
 			}
 		}},
 
-	{name: "the metadata log of a later Kafka", do: on("{ONE}/__cluster_metadata-0/*.log", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. Valid feature levels are from 7 to \d+\. It is that of the metadata log in .*one[\s\S]*kafka-features\.sh downgrade --metadata 4\.4-IV2`},
+	{name: "the metadata log of a later Kafka", do: on("{ONE}/__cluster_metadata-0/*.log", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. Valid feature levels are from 7 to \d+\. It stands in the metadata log in .*one[\s\S]*kafka-features\.sh downgrade --feature metadata\.version=33`},
 	{name: "a metadata snapshot of a later Kafka", do: func(t *testing.T, one, _ string) {
 		b, err := os.ReadFile(one + "/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint")
 		if err == nil {
@@ -207,8 +207,8 @@ var damages = []damage{
 		if err != nil {
 			t.Fatal(err)
 		}
-	}, is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It is that of the metadata log in .*one`},
-	{name: "formatted by a later Kafka", do: on("{ONE}/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It is that of the metadata log in .*one`},
+	}, is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It stands in the metadata log in .*one`},
+	{name: "formatted by a later Kafka", do: on("{ONE}/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", laterLevel), is: refusedStart, says: `No MetadataVersion with feature level 9999\. .* It stands in the metadata log in .*one`},
 
 	{name: "the recovery points are garbage", do: on("{ONE}/recovery-point-offset-checkpoint", garbage), is: served, says: `one/recovery-point-offset-checkpoint is corrupt`},
 	{name: "the recovery points are garbage, after a kill", killed: true, do: on("{ONE}/recovery-point-offset-checkpoint", garbage), is: served, says: `one/recovery-point-offset-checkpoint is corrupt`},
