@@ -264,7 +264,7 @@ func (t *reassignTool) propose() error {
 			}
 		}
 	}
-	before, err := planText(current, dirs)
+	before, err := planText(current, pathsOf(dirs))
 	if err != nil {
 		return err
 	}
@@ -324,7 +324,10 @@ func (t *reassignTool) start(text []byte) error {
 	if err != nil {
 		return err
 	}
-	before, err := planText(current, dirs)
+	if err := checkKeptReplicas(target, current, dirs); err != nil {
+		return err
+	}
+	before, err := planText(current, pathsOf(dirs))
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
 )
 
 // This file contains the AdminClient calls that kafka-reassign-partitions needs, and the tool's
@@ -186,7 +187,10 @@ func AlterConfigs(a *client.Admin, changes []ConfigChange) error {
 
 // replicaDir contains the log directory of a replica, and the one to which it is being moved.
 // Either may be "".
-type replicaDir struct{ current, future string }
+type replicaDir struct {
+	current, future string
+	awaitsRepair    bool // it has damaged records that another replica may have
+}
 
 // replicaDirs returns the log directories of replicas. The result only contains replicas on live
 // brokers.
@@ -227,6 +231,7 @@ func replicaDirs(a *client.Admin, nodes []ClusterNode, of []replicaKey) (map[rep
 						at.future = d.Dir
 					} else {
 						at.current = d.Dir
+						at.awaitsRepair = slices.ContainsFunc(repair.Findings(&p), func(f repair.Finding) bool { return !f.Lost })
 					}
 					out[k] = at
 				}
@@ -237,7 +242,7 @@ func replicaDirs(a *client.Admin, nodes []ClusterNode, of []replicaKey) (map[rep
 }
 
 // currentDirs returns the log directories of all replicas on live brokers.
-func (t *reassignTool) currentDirs(nodes []ClusterNode, replicas map[kafka.TopicPartition][]int32) (map[replicaKey]string, error) {
+func (t *reassignTool) currentDirs(nodes []ClusterNode, replicas map[kafka.TopicPartition][]int32) (map[replicaKey]replicaDir, error) {
 	var keys []replicaKey
 	for _, k := range client.SortedPartitions(replicas) {
 		for _, id := range replicas[k] {
@@ -248,13 +253,31 @@ func (t *reassignTool) currentDirs(nodes []ClusterNode, replicas map[kafka.Topic
 	if err != nil {
 		return nil, client.ExecutionError(err)
 	}
+	return places, nil
+}
+
+func pathsOf(dirs map[replicaKey]replicaDir) map[replicaKey]string {
 	out := map[replicaKey]string{}
-	for k, d := range places {
+	for k, d := range dirs {
 		if d.current != "" {
 			out[k] = d.current
 		}
 	}
-	return out, nil
+	return out
+}
+
+// checkKeptReplicas refuses to delete a partition's intact replicas while all that stay still need
+// them for a repair. A damaged replica is in the ISR, so the controller would do that at once.
+func checkKeptReplicas(target, current map[kafka.TopicPartition][]int32, dirs map[replicaKey]replicaDir) error {
+	for _, p := range client.SortedPartitions(target) {
+		mayBeIntact := func(id int32) bool { return !dirs[replicaKey{p, id}].awaitsRepair }
+		isIntact := func(id int32) bool { return mayBeIntact(id) && dirs[replicaKey{p, id}].current != "" }
+		if !slices.ContainsFunc(target[p], mayBeIntact) && slices.ContainsFunc(current[p], isIntact) {
+			return tool.Tersef("Nothing was changed: every replica that %v would keep is damaged, and needs the others for its repair. "+
+				"Keep an intact replica, or wait until highwater doctor no longer names the damage.", p)
+		}
+	}
+	return nil
 }
 
 // verifyDirs prints the state of moves between log directories and reports whether a move is in
