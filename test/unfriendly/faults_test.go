@@ -31,27 +31,25 @@ func (w *world) suffer() {
 		faults[name]()
 		w.note(name)
 	}
-	if w.s3 != nil && w.random.IntN(3) == 0 {
-		fault := pick(w.random, peer.S3Slow, peer.S3Down, peer.S3Failing)
-		w.s3.Set(fault)
-		w.note("S3 " + string(fault))
-	}
 	// The primary gets two of three kills.
 	pick(w.random, append([]*site{w.primary()}, w.sites...)...).killSome()
-	if w.s3 != nil {
-		w.s3.Set(peer.S3Healthy)
-	}
 	w.note("progress", w.awaitProgress().Round(time.Millisecond))
 	w.checkCommitsStay()
 }
 
-// killSome kills one node, or sometimes two or all, and starts them again.
+// killSome kills one node, or sometimes two or all, and starts them again. S3 may fail meanwhile.
 func (s *site) killSome() {
 	w := s.w
 	count, staysDown := pick(w.random, 1, 1, 1, 1, 1, 1, 2, 3), w.random.IntN(2) == 0
 	staysDown = staysDown && count == 1
 	if staysDown {
 		s.await("doctor") // otherwise the others may be too few
+	}
+	if w.s3 != nil && w.random.IntN(3) == 0 {
+		fault := pick(w.random, peer.S3Slow, peer.S3Down, peer.S3Failing)
+		w.s3.Set(fault)
+		defer w.s3.Set(peer.S3Healthy)
+		w.note("S3 " + string(fault))
 	}
 	var victims []peer.Node
 	for _, i := range w.random.Perm(len(s.Nodes))[:count] {
