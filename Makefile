@@ -166,7 +166,7 @@ together: ## all features at once: in the simulator, and in the history test wit
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
-unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 40 minutes
+unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
 	$(long) ./test/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
