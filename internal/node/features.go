@@ -64,8 +64,9 @@ func checkStoredLevels(disk vfs.FS, c *config.Broker) error {
 	return &StartError{Class: "java.lang.IllegalArgumentException", Text: fmt.Sprintf("%s It stands in %s", u.text(), source), Hint: hint}
 }
 
-// formatAgain is needed because the node has stored the level, and can't fetch what follows it.
-const formatAgain = "If this start began with freshly formatted directories, empty and format them again before the next one"
+// formatAgain is needed because the node has stored the level, and can't fetch what follows it. The
+// start may be long ago, so fresh directories may have been filled since.
+const formatAgain = "If this start began with freshly formatted directories, and they hold no partitions yet, empty and format them again before the next one"
 
 // checkNewLevels checks the levels that a node has learned from the quorum. Those of the past don't
 // count, because the cluster may have lowered them since.
