@@ -64,11 +64,17 @@ func (c *franzClient) run(ctx context.Context) {
 			c.w.t.Error(err)
 			return
 		}
+		// Only Close ends the wait for records that are in flight.
+		closed := make(chan struct{})
+		context.AfterFunc(life, func() {
+			client.CloseAllowingRebalance()
+			close(closed)
+		})
 		for err == nil && pass(ctx, c.interval) {
 			err = c.step(ctx, client)
 		}
 		die()
-		client.CloseAllowingRebalance()
+		<-closed
 		if ctx.Err() == nil && err != errCrash {
 			c.w.t.Logf("%s a %s starts again after: %v", time.Now().UTC().Format(time.TimeOnly), c.role, err)
 		}
