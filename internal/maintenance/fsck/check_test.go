@@ -536,6 +536,7 @@ func TestFaults(t *testing.T) {
 			remove(a + "/x")
 		}, a + "/__cluster_metadata-0", "metadata-start", Error, "does not start"},
 		{"a file half replaced", func() { put(b+"/recovery-point-offset-checkpoint.tmp", "0\n") }, b + "/recovery-point-offset-checkpoint.tmp", "leftover", Note, "overwrites"},
+		{"a snapshot without numbers", func() { put(a+"/__cluster_metadata-0/bootstrap.checkpoint", "") }, a + "/__cluster_metadata-0/bootstrap.checkpoint", "unknown-file", Error, "does not start"},
 		{"a bad bootstrap.checkpoint", func() { put(a+"/bootstrap.checkpoint", "x") }, a + "/bootstrap.checkpoint", "bootstrap", Error, "does not start"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
@@ -549,6 +550,16 @@ func TestFaults(t *testing.T) {
 			}
 			t.Errorf("no %v %s about %s in\n%s", c.want, c.check, c.file, textOf(r, Note))
 		})
+	}
+}
+
+// Kafka ignores the names in partition.metadata, so it finds the partition's topic.
+func TestOtherNamesInPartitionMetadata(t *testing.T) {
+	const dir, file = "1/data/stream-2", "1/data/stream-2/partition.metadata"
+	m := unpack(t, "single-4.4-torn", "1/data")
+	putFile(t, m, file, getFile(t, m, file)[1:])
+	if p := runCheck(t, m, "1/data").partition(dir); p.Stray {
+		t.Errorf("the forecast is %+v", p)
 	}
 }
 

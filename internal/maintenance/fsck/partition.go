@@ -261,8 +261,19 @@ func (p *partition) list() bool {
 	return true
 }
 
+// Kafka takes each file with such a suffix for a snapshot, and expects two numbers in its name.
+var (
+	snapshotSuffix  = regexp.MustCompile(`\.checkpoint(\.part)?$`)
+	snapshotNumbers = regexp.MustCompile(`^\d{20}.\d{10}`)
+)
+
 // metadataFile reports whether the name is that of a file that exists only in the metadata log.
 func (p *partition) metadataFile(name string) bool {
+	if snapshotSuffix.MatchString(name) && !snapshotNumbers.MatchString(name) {
+		p.findings.add(Error, p.name(name), "unknown-file", "does not start, because it expects numbers in the name.", "not a valid name for a snapshot").
+			Highwater = "starts anyway."
+		return true
+	}
 	if strings.HasSuffix(name, raftloop.PartSuffix) {
 		p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was not finished")
 		return true
@@ -378,7 +389,7 @@ func (p *partition) readPartitionMetadata() {
 		does := "does not start if the id can't be read. Any other fault takes the whole log directory offline, and the broker stops if it was the last one."
 		if id := kafkasPartitionMetadata.FindSubmatch(b); id != nil && utf8.Valid(b) {
 			if u, bad := kafka.ParseUUID(string(id[1])); bad == nil && !u.IsZero() {
-				does = "accepts it anyway, because it ignores the names."
+				p.topicID, does = u, "accepts it anyway, because it ignores the names."
 			}
 		}
 		f := p.findings.add(Error, name, "partition-metadata", does, "%v", err)
