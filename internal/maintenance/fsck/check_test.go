@@ -555,10 +555,10 @@ func TestFaults(t *testing.T) {
 
 // Kafka ignores the names in partition.metadata, so it finds the partition's topic.
 func TestOtherNamesInPartitionMetadata(t *testing.T) {
-	const dir, file = "1/data/stream-2", "1/data/stream-2/partition.metadata"
+	const file = "1/data/stream-2/partition.metadata"
 	m := unpack(t, "single-4.4-torn", "1/data")
 	putFile(t, m, file, getFile(t, m, file)[1:])
-	if p := runCheck(t, m, "1/data").partition(dir); p.Stray {
+	if p := runCheck(t, m, "1/data").partition("stream-2"); p.Stray || p.EndOffset == 0 {
 		t.Errorf("the forecast is %+v", p)
 	}
 }
