@@ -452,6 +452,12 @@ func (n *raftNode) hadFault(tp kafka.TopicPartition) bool { return n.damaged[tp]
 
 func (n *raftNode) lostFile(tp kafka.TopicPartition) bool { return n.damaged[tp] == fileLost }
 
+// erasedKeptLogs reports whether a full disk has cost this process the logs of a deleted topic. If
+// that topic is restored, the next process can see from its checkpoint that it lacks their records.
+func (b *broker) erasedKeptLogs() bool {
+	return slices.ContainsFunc(b.dirs, func(d *replica.Dir) bool { return d.Kept().GivenUp.Load() > 0 })
+}
+
 // hasGap reports whether a log's files lack offsets before an intact batch.
 func (n *raftNode) hasGap(l *storage.Log) bool {
 	next := l.LogStartOffset()

@@ -687,6 +687,7 @@ func (n *raftNode) crashWith(lossless, power bool) {
 	}
 	n.failing = false
 	n.c.w.Log("n%d crashes, lossless %v, with power %v", n.id, lossless, power)
+	n.lostEnds = n.lostEnds || n.broker != nil && n.broker.erasedKeptLogs()
 	n.up, n.dark = false, !power
 	n.c.net.ended(n.id, power)
 	n.replica, n.broker = nil, nil
