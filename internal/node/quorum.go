@@ -77,7 +77,7 @@ func (m *metadataLog) openOnce(rewind *raftloop.Rewind) (*raftloop.Loop, error) 
 	if err != nil {
 		return nil, m.lostError(err)
 	}
-	if m.static.IsController {
+	if m.static.IsController { // a damaged file must stop the start before anything is written
 		if _, _, _, err := raftloop.ReadBootstrap(m.dirs.fs, m.static.MetadataLogDir); err != nil {
 			return nil, m.metadataError(err)
 		}
