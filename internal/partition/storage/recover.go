@@ -111,7 +111,7 @@ func (l *opening) open() error {
 		l.noteWritten(l.now)
 	}
 	if l.whole {
-		return l.forgetClose()
+		return l.forgetCloseLocked()
 	}
 	return nil
 }

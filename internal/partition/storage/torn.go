@@ -272,9 +272,10 @@ func (l *opening) explainTear(i int) error {
 // controller's directory has no clean-shutdown mark, but Close leaves a producer snapshot there.
 func (l *opening) closedAtRecoveryPoint() bool { return slices.Contains(l.formerEnds, l.recoveryPoint) }
 
-// forgetClose removes that snapshot until the next Close.
-func (l *opening) forgetClose() error {
-	base := l.segments[len(l.segments)-1].Base
+// forgetCloseLocked removes that snapshot until the next Close. Recovery and truncation write one
+// too.
+func (l *Log) forgetCloseLocked() error {
+	base := l.view.Load().active().Base
 	l.producers.Snapshot = min(l.producers.Snapshot, base)
 	return l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > base })
 }

@@ -122,3 +122,24 @@ func TestTruncationForgetsTear(t *testing.T) {
 		t.Errorf("the log still has the marks %v", marks)
 	}
 }
+
+// A truncation lowers the recovery point to the new end. That must not look like a clean stop.
+func TestMetadataLogTornAfterTruncation(t *testing.T) {
+	fsys, p := vfs.NewMem(), kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
+	open := func() (*Dir, *Log) {
+		d := newDir(t, fsys)
+		l, _, err := d.OpenLog(p, kafka.TopicID{1}, DefaultConfig(), 0, 0, time.UnixMilli(0))
+		must(t, err)
+		return d, l
+	}
+	d, l := open()
+	numbered(t, l, 50)
+	must(t, errors.Join(l.Flush(50), l.TruncateTo(40, time.UnixMilli(0)), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
+	edit(t, fsys, "d/"+p.String()+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
+		clear(b[len(b)-100:])
+		return b
+	})
+	if _, l = open(); l.EndOffset() != 39 {
+		t.Errorf("the log ends at %d", l.EndOffset())
+	}
+}

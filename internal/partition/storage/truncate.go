@@ -155,6 +155,11 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return err
 	}
+	if !l.hasCheckpoints() {
+		if err := l.forgetCloseLocked(); err != nil {
+			return err
+		}
+	}
 	l.truncateArrivalsLocked(now)
 	if err := l.trimBorder(); err != nil {
 		return err
