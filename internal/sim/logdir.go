@@ -219,7 +219,8 @@ func (n *raftNode) fill(r *rand.Rand, end time.Time, greedy bool) {
 // waitForSpace replaces the wait of a write that has used up the reserve file. A step can't wait
 // here, so a few bytes become free at once.
 func (n *raftNode) waitForSpace(_ string, _ error, waits int) bool {
-	if !n.filled {
+	const enough = 16 // so many waits free more than any write needs
+	if !n.filled || waits > enough {
 		return false // a script has injected the error
 	}
 	n.c.Stats["writes waited for space"]++
