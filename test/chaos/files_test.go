@@ -307,3 +307,33 @@ func TestAlternation(t *testing.T) {
 		k.Start(k.Nodes[0])
 	}
 }
+
+// TestReassignmentAwaitsRepair keeps only the replica whose slow repair needs the others.
+func TestReassignmentAwaitsRepair(t *testing.T) {
+	t.Parallel()
+	k := newKeyed(t)
+	k.add([]string{"compact"}, []int32{1, 2, 3})
+	k.write(40)
+	k.until(k.Nodes, k.topics, k.isCompacted)
+	n := k.Nodes[2]
+	k.Stop(n)
+	k.write(4) // the others compact further, so the repair copies all that they have compacted
+	k.until(k.Nodes[:2], k.topics, k.isCompacted)
+	files := k.segmentsOf(n, "compact", 0)
+	k.must(removeSegment(files[len(files)-2]))
+	k.Configure(n, "highwater.scrub.bytes.per.second=1024")
+	k.Start(n)
+	k.await(3)
+	k.awaitTool("doctor", 1, "being copied again")
+
+	plan := filepath.Join(t.TempDir(), "plan.json")
+	k.must(os.WriteFile(plan, []byte(`{"version":1,"partitions":[{"topic":"compact","partition":0,"replicas":[3]}]}`), 0o644))
+	reassign := "reassign-partitions --execute --reassignment-json-file " + plan
+	k.expectTool(reassign, 1, "every replica that compact-0 would keep is damaged")
+
+	k.Stop(n)
+	k.Configure(n, "highwater.scrub.bytes.per.second=1000000000")
+	k.Start(n)
+	k.awaitTool(reassign, 0, "Successfully started")
+	k.until([]peer.Node{n}, k.topics, k.hasValues)
+}
