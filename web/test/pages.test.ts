@@ -192,10 +192,8 @@ test("a table of 10,000 partitions draws only what is visible", async (t) => {
     safeguards: null,
     at: 0,
   };
-  // The page connects again when the stream ends, and must not get the real cluster then.
-  await big.route(/watch\/cluster/, (route) => route.abort());
-  await big.route(/watch\/cluster/, (route) => route.fulfill({ body: `data: ${JSON.stringify({ data })}\n\n` }), { times: 1 });
-  await big.route(/watch\/cluster\?written/, (route) => route.abort());
+  // The page connects again when the stream ends, so every request gets this answer.
+  await big.route(/watch\/cluster/, (route) => route.fulfill({ body: `data: ${JSON.stringify({ data })}\n\n` }));
   await big.goto(`${dev.url}partitions`);
   await see(big, "10,000 partitions");
   const table = big.getByRole("region", { name: "Table of partitions" });
