@@ -38,10 +38,10 @@ func (l levels) note(value []byte) {
 }
 
 // checkStoredLevels checks the levels in the metadata log, or else those with which the controller
-// would begin a new cluster. It changes nothing, and leaves damaged files to the start.
+// would begin a new cluster. It changes nothing, and leaves a damaged snapshot to the start.
 func checkStoredLevels(disk vfs.FS, c *config.Broker) error {
 	l, source := levels{}, "the metadata log in "+c.MetadataLogDir
-	kraftVersion, err := raftloop.ScanStored(disk, c.MetadataLogDir, l.note)
+	kraftVersion, err := raftloop.Stored{FS: disk, LogDir: c.MetadataLogDir}.Skim(l.note)
 	if err != nil {
 		return nil
 	}

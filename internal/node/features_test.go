@@ -112,6 +112,20 @@ func TestLoweredFeatureLevel(t *testing.T) {
 	stop(t, start(t, this))
 }
 
+func TestUnknownFeatureLevelInDamagedLog(t *testing.T) {
+	t.Parallel()
+	home := t.TempDir()
+	newer, this := configure(t, home, allowUnstable), configure(t, home)
+	formatOn(t, osfs.New(""), newer, latestLevel()...)
+	stop(t, start(t, newer))
+	segment := path.Dir(firstSnapshot(this)) + "/00000000000000000000.log"
+	log, err := os.ReadFile(segment)
+	noError(t, err)
+	log[len(log)-1] ^= 1
+	noError(t, os.WriteFile(segment, log, 0o644))
+	expectRefusedLevel(t, this, "metadata.version 34 (4.5-IV0) is not supported.")
+}
+
 // emptyNode returns the configuration of node 2, which learns the metadata only from a leader.
 func emptyNode(t *testing.T, leader *node.Node, more ...string) *config.Broker {
 	t.Helper()

@@ -524,7 +524,7 @@ func (e *StartError) Unwrap() error { return e.Err }
 func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
-	_, err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
+	err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
 		at.Offset++
 		if bad == nil {
 			bad = delta.ReplayBytes(at, value)

@@ -64,7 +64,7 @@ func InspectBatch(b record.Batch) (Inspected, error) {
 // true if the log can't be opened, in which case the start returns the error.
 func NamesTopics(base vfs.FS, dir string) bool {
 	found := false
-	_, err := ScanStored(base, dir, func(value []byte) {
+	err := ScanStored(base, dir, func(value []byte) {
 		id, _, _, err := schema.ReadFrameHeader(value)
 		found = found || err == nil && id == schema.IDTopicRecord
 	})
@@ -73,11 +73,11 @@ func NamesTopics(base vfs.FS, dir string) bool {
 
 // ScanStored calls each for the records of the metadata log in a log directory. Without modifying
 // anything, it reads the newest snapshot and the part of the log after it that a start would keep.
-func ScanStored(base vfs.FS, dir string, each func(value []byte)) (kraftVersion int16, err error) {
+func ScanStored(base vfs.FS, dir string, each func(value []byte)) error {
 	fsys, now := vfs.NewOverlay(base), time.Now()
 	d, err := storage.OpenDir(dir, storage.Options{FS: fsys, Files: storage.NewFiles(fsys, 16)})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer d.Abandon() //nolint:errcheck // everything is in memory
 	o := Options{FS: fsys, MetadataLogDir: dir, Rand: rand.New(rand.NewPCG(1, 1)), Scan: each}
@@ -87,7 +87,7 @@ func ScanStored(base vfs.FS, dir string, each func(value []byte)) (kraftVersion 
 	}
 	r, err := OpenReplica(o, now, func(raft.Send) {})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return r.Status().KRaftVersion, r.Close()
+	return r.Close()
 }

@@ -29,7 +29,7 @@ func SampleBatch(fsys vfs.FS, dir string, committed kafka.Offset) (sample record
 			continue
 		}
 		var best record.Batch
-		err := intactBatches(fsys, dir+"/"+e.Name(), func(b record.Batch) {
+		err := intactBatchesFrom(fsys, dir+"/"+e.Name(), 0, func(b record.Batch) {
 			if isCommitted(b) || !isCommitted(best) {
 				best = append(best[:0], b...)
 			}
@@ -56,7 +56,7 @@ func batchAfter(fsys vfs.FS, dir string, offset kafka.Offset) (first record.Batc
 		if _, suffix, ok := logfile.ParseSegmentName(e.Name()); !ok || suffix != ".log" {
 			continue
 		}
-		err := intactBatches(fsys, dir+"/"+e.Name(), func(b record.Batch) {
+		err := intactBatchesFrom(fsys, dir+"/"+e.Name(), 0, func(b record.Batch) {
 			if first == nil && b.BaseOffset() > offset {
 				first = slices.Clone(b)
 			}
@@ -71,9 +71,9 @@ func batchAfter(fsys vfs.FS, dir string, offset kafka.Offset) (first record.Batc
 	return first, nil
 }
 
-// intactBatches calls each for the batches of a segment that match their checksums, up to the first
-// impossible length field. A batch is valid until each returns.
-func intactBatches(fsys vfs.FS, name string, each func(record.Batch)) (err error) {
+// intactBatchesFrom calls each for the batches of a segment from an offset on that match their
+// checksums, up to the first impossible length field. A batch is valid until each returns.
+func intactBatchesFrom(fsys vfs.FS, name string, offset kafka.Offset, each func(record.Batch)) (err error) {
 	f, err := fsys.Open(name, vfs.ReadOnly)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func intactBatches(fsys vfs.FS, name string, each func(record.Batch)) (err error
 	if err != nil {
 		return err
 	}
-	buf := make([]byte, maxSample)
+	buf := make([]byte, min(maxSample, end))
 	for pos := int64(0); pos < end; {
 		piece := buf[:min(maxSample, end-pos)]
 		if _, err := f.ReadAt(piece, pos); err != nil {
@@ -91,7 +91,7 @@ func intactBatches(fsys vfs.FS, name string, each func(record.Batch)) (err error
 		}
 		from := pos
 		for b, rest, err := record.Next(piece); err == nil && b != nil; b, rest, err = record.Next(rest) {
-			if b.Check() == nil {
+			if b.BaseOffset() >= offset && b.Check() == nil {
 				each(b)
 			}
 			pos += int64(len(b))

@@ -56,7 +56,7 @@ func (s Stored) NamesTopics() bool { return NamesTopics(s.FS, s.LogDir) }
 // NamesBrokerBesides reports whether another broker may have registered in that part.
 func (s Stored) NamesBrokerBesides(id kafka.BrokerID) bool {
 	found := false
-	_, err := ScanStored(s.FS, s.LogDir, func(value []byte) {
+	err := ScanStored(s.FS, s.LogDir, func(value []byte) {
 		var r schema.RegisterBrokerRecord
 		if kind, version, body, err := schema.ReadFrameHeader(value); err == nil && kind == schema.IDRegisterBrokerRecord {
 			found = found || schema.ReadAll(&r, body, version) != nil || kafka.BrokerID(r.BrokerID) != id
