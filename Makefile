@@ -237,5 +237,5 @@ kubernetes: ## the Helm chart and pods like Strimzi's on a real Kubernetes, unde
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz
 
-vulnerabilities: ## known vulnerabilities in Go and the linked modules; needs the internet
-	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/highwater
+vulnerabilities: ## known vulnerabilities in Go and the linked modules; needs the internet, or ARGS='-db file://DIRECTORY'
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(ARGS) ./cmd/highwater
