@@ -27,16 +27,15 @@ type filesCheck struct {
 	records map[int32][]ledgerRecord  // the committed ones, indexed by offset
 	copied  map[rotPlace]kafka.Offset // the last known end of each replica's committed records
 	begun   map[rotPlace]bool         // the replica has records, committed or not
-	// Below cleaned, some replica has compacted the partition. Below expired, one may also have
-	// removed tombstones and markers.
-	cleaned, expired map[int32]kafka.Offset
-	givenUp          []offsetRange // by a repair, with a warning
+	// Below cleaned, some replica has compacted the partition.
+	cleaned map[int32]kafka.Offset
+	givenUp []offsetRange // by a repair, with a warning
 }
 
 func newFilesCheck() filesCheck {
 	return filesCheck{
 		records: map[int32][]ledgerRecord{}, copied: map[rotPlace]kafka.Offset{}, begun: map[rotPlace]bool{},
-		cleaned: map[int32]kafka.Offset{}, expired: map[int32]kafka.Offset{},
+		cleaned: map[int32]kafka.Offset{},
 	}
 }
 

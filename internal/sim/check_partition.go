@@ -268,7 +268,6 @@ func (k *partitionCheck) look(b *broker) {
 			if end < k.end(id) {
 				k.c.w.failAt(ownRange(id, end, k.end(id)), "D3", "node %d leads %v in epoch %d, its log ends at %d, committed are %d", b.n.id, r.Partition(), epoch, end, k.end(id))
 			}
-			k.c.data.checkNewLeader(id)
 		}
 	}
 }

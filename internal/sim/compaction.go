@@ -134,8 +134,6 @@ func (b *broker) clean(l *storage.Log) error {
 			return nil
 		}
 		now = start
-	} else {
-		d.expired[id] = max(d.expired[id], dirty.FirstUncleanable)
 	}
 	d.cleaned[id] = max(d.cleaned[id], dirty.FirstUncleanable)
 	stats, err := d.cleaner().Clean(l, dirty, now)
@@ -156,13 +154,4 @@ func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
 		hasSome := d.begun[rotPlace{n.id, id}] || d.c.w.Now.Before(n.paused) // its first response may be waiting
 		return hasSome && end < offset && (p.HasReplica(n.id) || n.broker == nil || n.broker.replicas == nil || n.logOf(id) != nil)
 	})
-}
-
-// checkNewLeader notes that a replica may have copied a record from the old leader whose
-// tombstone or marker has expired on the new one. Kafka has that gap too. The record may then
-// return, or share the outcome of its producer's next transaction.
-func (d *partitions) checkNewLeader(id int32) {
-	if d.lagsBelow(id, d.expired[id]) {
-		d.c.w.waive(tombstonesExpired, ownRange(id, 0, d.expired[id]), "R3", "T1", "T2", "T3")
-	}
 }

@@ -13,7 +13,6 @@ const (
 	noEligibleCopy    Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
 	onlyCopyCancelled Excuse = "a cancelled reassignment has removed the only copy of a committed record"
 	committedNowhere  Excuse = "the high watermark has passed records whose only copy is damaged"
-	tombstonesExpired Excuse = "the leader has changed while a replica copied expired tombstones"
 	divergenceHidden  Excuse = "compaction has hidden where a former leader's log diverges"
 	movedWithinGap    Excuse = "a batch has moved within a gap, before its segment had a digest"
 
@@ -63,7 +62,6 @@ var excuseTerms = map[Excuse]struct {
 	noEligibleCopy:    {recordsHarmed, 10},
 	onlyCopyCancelled: {recordsHarmed, 10},
 	committedNowhere:  {recordsHarmed, 30},
-	tombstonesExpired: {recordsHarmed, 50},
 	divergenceHidden:  {recordsHarmed, 30},
 	movedWithinGap:    {recordsHarmed, 30},
 

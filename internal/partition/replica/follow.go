@@ -147,6 +147,10 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			}
 		}
 		if v != nil && len(v.Batches) > 0 {
+			if err := r.guardFirstCopyLocked(now, log, p, f, v); err != nil {
+				s.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())
+				return err
+			}
 			a, err = appendCopy(now, log, v, f.source(log))
 			if errors.Is(err, storage.ErrFull) && log.EndOffset() == p.Offset && f.HighWatermark <= p.Offset {
 				a, err = log.AppendMarkers(v, now) // the leader may be waiting for this replica

@@ -65,6 +65,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 		}
 	}
 	l.recovery.Store(max(l.recovery.Load(), end))
+	l.endFirstCopyLocked()
 	return nil
 }
 
@@ -257,6 +258,7 @@ func (l *Log) settled(segments []*segment.Segment) {
 		seg.IndexUnsynced.Store(false)
 	}
 	l.recovery.Store(max(l.recovery.Load(), l.EndOffset()))
+	l.endFirstCopyLocked()
 }
 
 // shutLocked closes the files. Later uses fail with reason.

@@ -144,4 +144,5 @@ func (l *Log) noteSynced(m writtenMark) {
 		return
 	}
 	l.recovery.Store(max(l.recovery.Load(), m.end))
+	l.endFirstCopyLocked()
 }

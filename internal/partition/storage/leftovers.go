@@ -99,7 +99,7 @@ func (l *opening) noteEvidence(name string) {
 
 // sortFile adds a name to one of the lists. The first mark of a truncation goes to l.found instead.
 func (l *opening) sortFile(files *listing, name string) {
-	staysDespiteSuffix := IsMissingMark(name) || strings.HasSuffix(name, tornSuffix) ||
+	staysDespiteSuffix := IsMissingMark(name) || strings.HasSuffix(name, tornSuffix) || IsFirstCopyMark(name) ||
 		slices.Contains([]string{logfile.SegmentListFile, logfile.BorderFile, logfile.ResumeFile}, name)
 	switch {
 	case staysDespiteSuffix:

@@ -88,6 +88,8 @@ type Log struct {
 	refetches refetches
 	givenUp   givenUpRepair
 
+	firstCopy atomic.Pointer[firstCopy] // nil unless one may be unfinished; changes under mu
+
 	// checkedTxns are the offsets for which the transaction indexes were checked; see aborted.go.
 	checkedTxns txnIndexCheck
 

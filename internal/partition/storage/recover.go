@@ -104,6 +104,7 @@ func (l *opening) open() error {
 	} else {
 		l.recovery.Store(min(l.recoveryPoint, end))
 	}
+	l.endFirstCopyLocked()
 	if err := l.settleProducers(end); err != nil {
 		return err
 	}
@@ -120,6 +121,7 @@ func (l *opening) open() error {
 func (l *opening) loadFiles(names []string) error {
 	l.tier.load(names)
 	l.tears.load(names)
+	l.loadFirstCopy(names)
 	if err := l.findSegments(names); err != nil {
 		return err
 	}
