@@ -498,7 +498,8 @@ func (b *broker) checkFindings() {
 		}
 		entries, _ := b.n.disk.List(l.Path()) // other checks notice a directory that is gone
 		for _, e := range entries {
-			if strings.Contains(e.Name(), ".aside") && !b.n.lostEnds {
+			forDamage := strings.Contains(e.Name(), ".aside") && !strings.Contains(e.Name(), storage.EarlierCopyInfix)
+			if forDamage && !b.n.lostEnds {
 				b.finding(r.Partition(), "has set aside %s", e.Name())
 			}
 		}

@@ -80,7 +80,7 @@ func mutantSeeds() []mutantSeed {
 		{togetherMildly, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
 			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
 		{together, 1809210367, "FirstCopyMixesLeaders", "a first copy takes all of its compacted part from one leader",
-			mutant.Edit{"partition/replica/first_copy.go", `case log.MixesFirstCopy(p.LeaderEpoch, v) &&`, `case false &&`}},
+			mutant.Edit{"partition/replica/first_copy.go", `if beginAgain {`, `if false && beginAgain {`}},
 		{togetherMildly, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
 			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},
 	}

@@ -223,6 +223,9 @@ func (p *partition) list() bool {
 			swaps = append(swaps, name)
 		case strings.Contains(name, logfile.LogSuffix+logfile.AsideSuffix+".at-"):
 			p.findings.add(Note, p.name(name), "aside", "ignores it.", "damaged bytes that Highwater has replaced in a segment")
+		case strings.Contains(name, storage.EarlierCopyInfix):
+			p.findings.add(Note, p.name(name), "aside", "ignores it.", "a segment from before the first copy of this replica began again").
+				Highwater = "removes it once that copy is complete."
 		case strings.Contains(name, logfile.LogSuffix+logfile.AsideSuffix):
 			p.findings.add(Warning, p.name(name), "aside", "ignores it.", "a segment that Highwater set aside, because offsets were missing or a batch was damaged before it").
 				Highwater = "also ignores it."

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -283,7 +284,7 @@ func (l *Log) inheritLocked(from *Log) error {
 		}
 		return b
 	})
-	if err := l.trimBorder(); err != nil {
+	if err := errors.Join(l.trimBorder(), l.inheritFirstCopyLocked(from)); err != nil {
 		return err
 	}
 	l.advanceStartLocked(start)

@@ -121,7 +121,9 @@ func (l *opening) open() error {
 func (l *opening) loadFiles(names []string) error {
 	l.tier.load(names)
 	l.tears.load(names)
-	l.loadFirstCopy(names)
+	if err := l.loadFirstCopy(names); err != nil {
+		return err
+	}
 	if err := l.findSegments(names); err != nil {
 		return err
 	}

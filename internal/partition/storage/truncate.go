@@ -207,6 +207,11 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 // restartLocked replaces all segments with an empty one after a prefix. uploaded means that the
 // records of the prefix are in remote storage.
 func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
+	return l.restartByLocked(l.truncateSegmentsLocked, p, uploaded, now)
+}
+
+// restartByLocked is restartLocked with another way to discard the old segments.
+func (l *Log) restartByLocked(discard func([]*segment.Segment, time.Time) error, p *Prefix, uploaded bool, now time.Time) error {
 	offset, logStart := p.End, p.Start
 	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
@@ -221,7 +226,7 @@ func (l *Log) restartLocked(p *Prefix, uploaded bool, now time.Time) error {
 		}
 	}
 	// Remove the old files first because the new segment may have the same name as an old one.
-	if err := l.truncateSegmentsLocked(l.view.Load().segments, now); err != nil {
+	if err := discard(l.view.Load().segments, now); err != nil {
 		return err
 	}
 	// With the old history, the segments below the new one would seem to be missing.
