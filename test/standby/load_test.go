@@ -49,6 +49,8 @@ type load struct {
 	values map[string][]string // acknowledged or read, by client
 	errors []string
 	fatal  error
+	// rebalanced has the consumers that have given their partitions up without losing them.
+	rebalanced []string
 }
 
 func newLoad(t *testing.T) *load { return &load{t: t, values: map[string][]string{}} }
@@ -61,6 +63,8 @@ func (l *load) say(client, event, detail string) {
 		l.values[client] = append(l.values[client], detail)
 	case "error":
 		l.errors = append(l.errors, client+": "+detail)
+	case "rebalanced":
+		l.rebalanced = append(l.rebalanced, client)
 	case "fatal":
 		l.fatal = errors.New(client + " has ended: " + detail)
 	}
@@ -70,6 +74,12 @@ func (l *load) seen() (map[string][]string, []string, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return maps.Clone(l.values), l.errors, l.fatal
+}
+
+func (l *load) hasRebalanced(client string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Contains(l.rebalanced, client)
 }
 
 // startLoad starts twelve clients that list both clusters. With impatient, they have the settings

@@ -91,7 +91,10 @@ func TestSwitches(t *testing.T) {
 	read, errs, _ := l.seen()
 	for _, name := range consumers {
 		values := slices.DeleteFunc(slices.Sorted(slices.Values(read[name])), func(v string) bool { return strings.HasPrefix(v, "end") })
-		if n := len(values) - len(slices.Compact(values)); n > 0 {
+		// A slow switch sends Java's client to its bootstrap servers, and the classic consumer then
+		// rebalances. It commits no position that it has yet to check with the new leader.
+		mayRepeat := name == "java-classic" && l.hasRebalanced(name)
+		if n := len(values) - len(slices.Compact(values)); n > 0 && !mayRepeat {
 			t.Errorf("%s has read %d records twice", name, n)
 		}
 	}

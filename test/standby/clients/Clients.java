@@ -72,7 +72,11 @@ public class Clients {
     static void consume(String role) {
         var c = new KafkaConsumer<>(with(Map.of("group.id", "java-" + role, "group.protocol", role, "auto.offset.reset", "earliest",
             "auto.commit.interval.ms", 500)), new StringDeserializer(), new StringDeserializer());
-        c.subscribe(List.of("franz-idempotent"));
+        c.subscribe(List.of("franz-idempotent"), new ConsumerRebalanceListener() {
+            public void onPartitionsRevoked(Collection<TopicPartition> partitions) { say(role, "rebalanced", partitions); }
+            public void onPartitionsAssigned(Collection<TopicPartition> partitions) {}
+            public void onPartitionsLost(Collection<TopicPartition> partitions) {}
+        });
         while (true) {
             for (var r : c.poll(Duration.ofSeconds(1))) say(role, "ok", r.value());
         }
