@@ -292,7 +292,9 @@ func TestHealthyGroups(t *testing.T) {
 	}
 	c.awaitNone(c.names)
 	for _, e := range []string{
-		`count_over_time(ALERTS{alertstate="firing"}[1d])`,
+		// After a restart, nothing links an idle consumer without membership to its group.
+		`count_over_time(ALERTS{alertstate="firing"}[1d]) unless
+			count_over_time(ALERTS{alertname="HighwaterUnreadRecordsUncertain", consumergroup="java.assign.quiet-expiring"}[1d])`,
 		`max_over_time(highwater_group_lag_seconds{topic=~".*quiet.*"}[1d]) > 0`,
 		`max_over_time(highwater_group_lag_seconds[1d]) > 60`, // the alerts allow more than the test lasts
 	} {
