@@ -263,8 +263,10 @@ type decay struct {
 	intact map[batchStart]bool
 	stats  scrub.Stats
 	// repairedLate is set if a repair has ended just before the transactional producers stopped.
-	// Their writes may have waited for it.
+	// Their writes may have waited for it. A later repair counts only with refusedWhenCalm.
 	repairedLate bool
+	// refusedWhenCalm is set if one of their writes got KAFKA_STORAGE_ERROR after the faults.
+	refusedWhenCalm bool
 	// tearsSectors is set if a script damages the logs in power failures.
 	tearsSectors bool
 }
@@ -589,7 +591,7 @@ func (t *task) scrubOptions() *scrub.Options {
 		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask, Primary: b.standby,
 		Repaired: func(*storage.Log) {
 			left := d.lastTxn().Sub(d.c.w.Now)
-			d.repairedLate = d.repairedLate || 0 < left && left < 2*time.Second
+			d.repairedLate = d.repairedLate || left < 2*time.Second && (left > 0 || d.refusedWhenCalm)
 		},
 	}
 }
