@@ -294,16 +294,15 @@ func (d *partitions) awaitHealing() *recordViolation {
 	return v
 }
 
-// lostLastLeader returns the topics in which a partition waits for a last leader whose disk was
-// replaced. That needs an operator; see docs/concepts/failures.md.
+// lostLastLeader returns the topics in which a partition waits for a last leader without a log. Its
+// disk was replaced, or its directory failed before it had one. That needs an operator; see
+// docs/concepts/failures.md.
 func (d *partitions) lostLastLeader() (topics []string) {
-	if d.cfg.Files.Disk != diskReplaced {
-		return nil
-	}
 	n := d.c.nodes[len(d.c.nodes)-1]
 	for t := range d.newest.Topics() {
 		for id, p := range t.Partitions() {
-			if p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id) && n.logIn(t.Name, id) == nil {
+			awaited := p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id)
+			if awaited && (d.cfg.Files.Disk == diskReplaced || p.Directory(n.id) == kafka.DirLost) && n.logIn(t.Name, id) == nil {
 				topics = append(topics, t.Name)
 			}
 		}

@@ -19,7 +19,7 @@ const (
 	wrongOffsetRead Excuse = "a reader has got a flipped offset that nothing had found yet"
 
 	uncommittedLost   Excuse = "the only copy of uncommitted records is damaged"
-	lastLeaderLost    Excuse = "the disk of the last leader was replaced, and no other replica is eligible"
+	lastLeaderLost    Excuse = "the last leader has no log after its directory failed, and no other replica is eligible"
 	noSource          Excuse = "every replica in sync of a compacted log is damaged, and no other can catch up"
 	deletedAndLost    Excuse = "deleted records were lost"
 	lastCopyCancelled Excuse = "a cancelled reassignment has removed the last intact copy"
