@@ -1,9 +1,10 @@
 package storage
 
-// Each replica compacts its log at its own time. So a new replica can copy a record from one leader,
-// while the next leader has already removed that record and its tombstone or abort marker. The
-// record would then stay for good. To avoid that, the first copy of a log takes all of its compacted
-// part from one leader. delete.retention.ms protects only what happens after the copy has begun.
+// Each replica compacts its log at its own time. So a new replica can copy a record from one
+// leader, while the next leader has already removed that record and its tombstone or abort marker.
+// The record would then stay for good. To avoid that, the first copy of a log takes all of its
+// compacted part from one leader. delete.retention.ms protects only what happens after the copy has
+// begun.
 
 import (
 	"errors"

@@ -15,11 +15,11 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
-// EarlierCopyInfix stands in the names of those segments, before the offset at which the copy ended.
+// EarlierCopyInfix stands in the names of those segments, before the end offset of their copy.
 const EarlierCopyInfix = logfile.LogSuffix + logfile.AsideSuffix + ".first-copy-to-"
 
-// BeginFirstCopyAgain empties the log, which then begins at start. Of all attempts, the one that has
-// come furthest stays aside.
+// BeginFirstCopyAgain empties the log, which then begins at start. Of all attempts, the one that
+// has come furthest stays aside.
 func (l *Log) BeginFirstCopyAgain(start kafka.Offset, now time.Time) error {
 	return l.truncate(start, func() error {
 		earlier, earlierEnd, err := l.earlierCopy()
