@@ -259,7 +259,16 @@ func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Re
 		if ok && (h.LastOffset() < next || h.LastOffset() >= s.Next()) { // no checksum covers it
 			err = logfile.CorruptAt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.Next()-1)
 		}
-		if err != nil || !ok || h.BaseOffset() >= last {
+		if err != nil || !ok {
+			return r, err
+		}
+		if base := h.BaseOffset(); base >= last {
+			if afterGap := base > max(next, from); afterGap {
+				// The offset may have jumped, and would then hide the batches after it.
+				if h, _, _, ok, _ := scan.Next(); ok && h.BaseOffset() <= last {
+					err = logfile.CorruptAt(file.Name(), at, "the batch begins at offset %d, but the next one at %d", base, h.BaseOffset())
+				}
+			}
 			return r, err
 		}
 		next = h.NextOffset()

@@ -39,6 +39,30 @@ func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
 	}
 }
 
+// Recovery reads only the headers before its last index entry. An offset that has jumped beyond
+// that entry must not hide the batches after it, or their producers could write them twice.
+func TestJumpingOffsetHidesNoProducer(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	d, l := faultLog(t, fsys, c)
+	copyAt(t, l, 0, 1, 2)
+	numbered(t, l, 1)
+	for l.Size() < 3*int64(c.IndexIntervalBytes) {
+		copyAt(t, l, l.EndOffset(), 1, 2)
+	}
+	// This is like a crash after the index was written.
+	snapshot := "d/f-0/" + logfile.SegmentName(l.EndOffset(), logfile.SnapshotSuffix)
+	must(t, d.Close(1), fsys.Remove(snapshot), fsys.Remove("d/"+logfile.CleanShutdownFile))
+	edit(t, fsys, firstSegment, func(b []byte) []byte {
+		b[5] ^= 1 // of the first base offset
+		return b
+	})
+	_, l, err := startLogs(fsys, c)
+	must(t, err)
+	if l.producers.Get(7) == nil && !l.suspension.active() {
+		t.Error("the log takes writes, although it has forgotten a producer")
+	}
+}
+
 // scanLog checks every segment, as the scrub does.
 func scanLog(t *testing.T, l *Log) {
 	t.Helper()
