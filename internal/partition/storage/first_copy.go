@@ -65,6 +65,12 @@ func (l *opening) loadFirstCopy(names []string) error {
 			return err
 		}
 	}
+	for _, name := range names {
+		// Without a mark the copy never begins again, but its earlier attempt must still go.
+		if end, ok := earlierCopyEnd(name); ok {
+			l.firstCopy.CompareAndSwap(nil, &firstCopy{kafka.NoBroker, end})
+		}
+	}
 	return nil
 }
 
@@ -123,6 +129,9 @@ func (l *Log) inheritFirstCopyLocked(from *Log) error {
 	c := from.firstCopy.Load()
 	if c == nil {
 		return nil
+	}
+	if marked, err := exists(from.fs, from.path+"/"+c.name()); err != nil || !marked {
+		return err // an operator has removed it
 	}
 	l.firstCopy.Store(c)
 	return l.writeMark(c.goal, c.suffix())

@@ -6,6 +6,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -40,30 +41,34 @@ func (l *Log) BeginFirstCopyAgain(start kafka.Offset, now time.Time) error {
 }
 
 // keepEarlierCopyLocked is like truncateSegmentsLocked, but keeps the .log files under other names.
+// The newest goes first, so that a crash leaves no gap in the log.
 func (l *Log) keepEarlierCopyLocked(segments []*segment.Segment, now time.Time) error {
 	suffix := fmt.Sprint(EarlierCopyInfix, l.EndOffset())
-	if err := l.removeSegmentsLocked(segments, now); err != nil {
-		return err
-	}
-	for _, s := range segments {
-		stem := l.path + "/" + logfile.SegmentName(s.Base, "")
-		if err := l.fs.Rename(stem+logfile.LogSuffix+logfile.DeletedSuffix, stem+suffix); logfile.UnlessNotExist(err) != nil {
+	for _, s := range slices.Backward(segments) {
+		err := l.fs.Rename(s.Path(logfile.LogSuffix), s.Path(suffix))
+		if err = errors.Join(logfile.UnlessNotExist(err), l.fs.SyncDir(l.path)); err != nil {
 			return fmt.Errorf("set segment %d of %v aside: %w", s.Base, l.partition, err)
 		}
 	}
-	return errors.Join(l.removeNowLocked(segments), l.fs.SyncDir(l.path))
+	return l.truncateSegmentsLocked(segments, now)
 }
 
 // earlierCopy returns the paths of the segments that are aside, and where they end.
 func (l *Log) earlierCopy() (paths []string, end kafka.Offset, _ error) {
 	entries, err := l.fs.List(l.path)
 	for _, e := range entries {
-		_, number, found := strings.Cut(e.Name(), EarlierCopyInfix)
-		if to, err := strconv.ParseInt(number, 10, 64); found && err == nil {
+		if to, ok := earlierCopyEnd(e.Name()); ok {
 			paths, end = append(paths, l.path+"/"+e.Name()), max(end, to)
 		}
 	}
 	return paths, end, err
+}
+
+// earlierCopyEnd returns where the copy ends that a file has belonged to, if it is one of them.
+func earlierCopyEnd(name string) (_ kafka.Offset, ok bool) {
+	_, number, found := strings.Cut(name, EarlierCopyInfix)
+	end, err := strconv.ParseInt(number, 10, 64)
+	return end, found && err == nil
 }
 
 func (l *Log) removeAll(paths []string) (err error) {
