@@ -112,6 +112,19 @@ func TestDoubtWaitsForAnswer(t *testing.T) {
 	})
 }
 
+// A history that is rebuilt from the log begins after a first batch whose epoch is too high.
+func TestFlippedEpochBeforeHistory(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a b c | d", "", "", "")
+		n.flip(n.batches()[0], 14, 2)
+		n.must(n.disk.Remove(logPath + "/" + logfile.EpochsFile))
+		n.removeAll(logfile.SegmentListFile)
+		n.kill()
+		w.settle()
+		n.verify()
+	})
+}
+
 // The others have compacted the batch away. No cleaner will do so here, because its segment differs
 // from the list.
 func TestFlippedEpochInDamagedLog(t *testing.T) {

@@ -92,6 +92,17 @@ func (h *EpochHistory) at(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	return epochAt(h.entries, offset)
 }
 
+// expected returns the leader epoch that a batch with this last offset and epoch should have.
+// Before the history, that is only known of a batch with a higher epoch than the first entry.
+func (h *EpochHistory) expected(last kafka.Offset, own kafka.LeaderEpoch) (kafka.LeaderEpoch, bool) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	if len(h.entries) > 0 && last < h.entries[0].Start {
+		return h.entries[0].Epoch, own > h.entries[0].Epoch
+	}
+	return epochAt(h.entries, last)
+}
+
 func epochAt(entries []logfile.EpochStart, offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	if n := sort.Search(len(entries), func(i int) bool { return entries[i].Start > offset }); n > 0 {
 		return entries[n-1].Epoch, true

@@ -330,7 +330,7 @@ func (v *scanner) accept(b *segment.IntactBatch) {
 // in the same way, it is the history that is wrong. For a higher epoch, see epoch_doubts.go.
 func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 	contradicts := func(o *segment.IntactBatch) bool {
-		want, ok := v.log.epochs.at(o.Next - 1)
+		want, ok := v.log.epochs.expected(o.Next-1, o.Epoch)
 		return ok && o.Epoch == b.Epoch && o.Epoch != want
 	}
 	if b.Epoch == kafka.NoLeaderEpoch || b.First >= v.known || !contradicts(b) {
@@ -344,7 +344,7 @@ func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
 			return ""
 		}
 	}
-	want, _ := v.log.epochs.at(b.Next - 1)
+	want, _ := v.log.epochs.expected(b.Next-1, b.Epoch)
 	doubt := EpochDoubt{b.Next - 1, b.Epoch, want}
 	if b.Epoch > want && v.log.epochsMayFall && !v.log.doubts.isWrong(doubt) {
 		v.doubts = append(v.doubts, doubt)
