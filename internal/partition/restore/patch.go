@@ -66,7 +66,12 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, loss L
 		return nil, err
 	}
 	with := storage.Replacement{Compacted: loss.Compacted, GivenUp: loss.withoutMarkers()}
-	return aside, rw.SwapRepaired([]*segment.Segment{s}, m.out, with, now)
+	err = rw.SwapRepaired([]*segment.Segment{s}, m.out, with, now)
+	if err == nil && transactional && ds[0].Kind == segment.Differs {
+		// The patch may have aborted records that a later segment's index doesn't know.
+		_ = l.Health().CheckAborted(s.Base, m.end) // readers get the error
+	}
+	return aside, err
 }
 
 // keepListedDigest reports whether the patched segment has its listed size, but other batches. One

@@ -162,6 +162,13 @@ func TestAllListsAreOutdated(t *testing.T) {
 	}
 }
 
+// The patch of a compacted segment brings back aborted records, whose marker is in a later one.
+func TestOutdatedListBringsAbortedRecords(t *testing.T) {
+	if err := wrongListModel(t, 358); err != nil {
+		t.Error(err)
+	}
+}
+
 // truncatedInMissingModel truncates a log inside a missing segment. The offsets below that may be
 // committed, so the log must keep them, also through a crash.
 func truncatedInMissingModel(t testing.TB, seed uint64) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -66,6 +67,12 @@ func (h Health) NextAborts(first, end kafka.Offset) (found []logfile.AbortedEntr
 		}
 	}
 	return found, nil
+}
+
+// CheckAborted rebuilds the transaction indexes that lack an aborted batch in [first, end). The
+// first read would do that too, but Kafka trusts the indexes.
+func (h Health) CheckAborted(first, end kafka.Offset) error {
+	return h.log.checkAborted(disk.Upkeep, first, end)
 }
 
 // SealIfActive closes the segment that begins at base.
