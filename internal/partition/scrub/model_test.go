@@ -267,6 +267,7 @@ func truncationModel(t testing.TB, seed uint64) error {
 var rareTruncations = []mutant.Mutant{
 	{Seed: 120, Name: "ReplayBeyondEnd", Rule: "a start restores no producer from a batch whose offset lies beyond the log's end", Edits: []mutant.Edit{
 		{"partition/segment/read.go", `if ok && (h.LastOffset() < next ||`, `if false && (h.LastOffset() < next ||`},
+		{"partition/segment/read.go", `base > max(next, from); afterGap {`, `false; afterGap {`},
 	}},
 	{Seed: 630, Name: "ReplayChangedProducer", Rule: "a start restores no producer from a batch with a changed producer id", Edits: []mutant.Edit{
 		{"partition/segment/read.go", `h.Control() || !ps.Get(h.ProducerID()).Expects(h)`, `h.Control()`},
