@@ -456,6 +456,16 @@ func (b *broker) erasedKeptLogs() bool {
 	return slices.ContainsFunc(b.dirs, func(d *replica.Dir) bool { return d.Kept().GivenUp.Load() > 0 })
 }
 
+// hasDeletedNamesake reports whether a directory has had a deleted log with the same name. After a
+// kill, a checkpoint may still list that one, and its end then seems to be missing.
+func (b *broker) hasDeletedNamesake(l *storage.Log) bool {
+	entries, _ := b.n.disk.List(l.Dir().Path())
+	return l.Dir().Missing().WasDeleted(l.Partition()) || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		dir, _ := logfile.ParseDirName(e.Name())
+		return dir.Kind == logfile.Deleted && dir.Partition == l.Partition()
+	})
+}
+
 // hasGap reports whether a log's files lack offsets before an intact batch.
 func (n *raftNode) hasGap(l *storage.Log) bool {
 	next := l.LogStartOffset()
@@ -491,7 +501,8 @@ func (b *broker) checkFindings() {
 			continue
 		}
 		for _, f := range b.replicas.Findings(r.Partition()) {
-			if !b.n.lostEnds || !f.Missing || f.First < l.EndOffset() {
+			mayLackEnd := b.n.lostEnds || b.hasDeletedNamesake(l)
+			if !mayLackEnd || !f.Missing || f.First < l.EndOffset() {
 				b.finding(r.Partition(), "reports %+v", f)
 			}
 		}

@@ -53,7 +53,7 @@ func (c cost) String() string {
 
 // excuseTerms has the terms of each excuse. limit is how many of 10,000 runs may have it, because
 // an excuse that became common would hide faults. For the common ones it is two or three times the
-// rate in TestTogether. The others are guesses.
+// rate in TestTogether, or in TestFloor for unsyncedGap. The others are guesses.
 var excuseTerms = map[Excuse]struct {
 	cost  cost
 	limit int
@@ -76,7 +76,7 @@ var excuseTerms = map[Excuse]struct {
 	noCompleteCopy:    {endedEarly, 20},
 
 	healedByOperator: {wentOn, 100},
-	unsyncedGap:      {wentOn, 100},
+	unsyncedGap:      {wentOn, 500},
 }
 
 // excuse notes a reason, and lets the run go on.

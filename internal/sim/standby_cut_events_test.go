@@ -166,12 +166,22 @@ func (e *cutEvents) replaceDisk() {
 func (e *cutEvents) check(c *standby.Cutting, arrived map[kafka.TopicPartition][]record.Batch, stays map[*work]bool) {
 	start := e.s.west.awaitLeader(jobs, 0).Log().LogStartOffset()
 	for _, r := range e.readers {
-		e.checkReader(c, r, lastPosition(arrived[r.group()], r.name), start)
+		copied := slices.Concat(arrived[r.group()], e.s.arrivedLate(r.group(), arrived[r.group()]))
+		e.checkReader(c, r, lastPosition(copied, r.name), start)
 	}
 	e.checkDeletions(c, start)
 	if !e.creditsID.IsZero() && !e.restoresLater {
 		e.checkCredits(e.s.west, stays)
 	}
+}
+
+// arrivedLate returns the batches that were on their way to the standby's replicas when the primary
+// was lost. They still have the primary's leader epochs.
+func (s *cutScript) arrivedLate(p kafka.TopicPartition, arrived []record.Batch) []record.Batch {
+	return slices.DeleteFunc(batchesOf(s.west.awaitLeader(p.Topic, p.Partition).Log(), 0), func(b record.Batch) bool {
+		early := len(arrived) > 0 && b.BaseOffset() <= arrived[len(arrived)-1].BaseOffset()
+		return early || b.PartitionLeaderEpoch() >= s.west.state.Promotion.CutEpoch
+	})
 }
 
 // lastPosition returns the offset that a group has committed last in some batches, or -1.

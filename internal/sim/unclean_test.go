@@ -225,9 +225,10 @@ func (d *disaster) strike() {
 		d.command(live, old, kafka.Offset(len(kept)), kafka.Offset(common))
 	}
 	d.until("the election", func() bool { return d.state().Leader != kafka.NoBroker })
-	d.must(d.state().Leader == best, "U1", "node %d won, and node %d has the best copy", d.state().Leader, best)
+	allEmpty := len(kept) == 0
+	d.must(d.state().Leader == best || allEmpty, "U1", "node %d won, and node %d has the best copy", d.state().Leader, best)
 	d.net.Heal()
-	d.transactions(kept, began)
+	d.transactions(had, kept, began)
 
 	d.node(old).start()
 	d.until("the full ISR", func() bool { return len(d.state().ISR) == len(d.state().Replicas) })
@@ -302,8 +303,9 @@ func outcomes(log []record.Batch) (visible map[uint64]bool, open map[kafka.Produ
 
 // transactions lets some producers race with the repair, and commits the live transactions. The
 // operator ends those whose outcome the coordinator has forgotten.
-func (d *disaster) transactions(kept []record.Batch, began time.Time) {
+func (d *disaster) transactions(had, kept []record.Batch, began time.Time) {
 	_, open := outcomes(kept)
+	_, unmarked := outcomes(had)
 	var forgotten []*scriptedProducer
 	for _, p := range d.producers {
 		switch {
@@ -324,6 +326,9 @@ func (d *disaster) transactions(kept []record.Batch, began time.Time) {
 	d.sleep(time.Duration(d.rand.IntN(2)) * 500 * time.Millisecond)
 	for _, p := range forgotten {
 		state, ok := d.openTxn(p)
+		if !ok && len(p.open) == 0 && len(unmarked[p.id]) > 0 {
+			continue // until its last markers are written, the coordinator knows the outcome before
+		}
 		d.must(ok, "U4", "the transaction of %s has ended, although nobody knows its outcome", p.name)
 		req := unclean.NewMarkerRequest(stricken, state, d.committed[open[p.id][0]])
 		insist(d, d.state().Leader, req, func(r *kmsg.WriteTxnMarkersResponse) int16 { return r.Markers[0].Topics[0].Partitions[0].ErrorCode })
