@@ -312,7 +312,7 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 	if res.Appended != nil {
 		res.Appended(d.active.NextOffset() - 1)
 	}
-	d.logUnclean(res.Compared, elected)
+	d.logUnclean(res.Compared, elected, returned)
 	d.logRecovery(res.Recovery)
 	for _, n := range res.Notices {
 		d.log.Info(n.Text, n.Args...)

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
@@ -82,7 +83,7 @@ func (d *Decider) runQuery(now time.Time, res controller.Result, r *request) {
 	}})
 }
 
-func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.TopicPartition) {
+func (d *Decider) logUnclean(compared []controller.Comparison, elected, returned []kafka.TopicPartition) {
 	for _, c := range compared {
 		log := d.log.With("partition", c.Partition.String(), "copies", fmt.Sprintf("%q", c.Copies))
 		if unclean.Best(c.Copies) != kafka.NoBroker {
@@ -94,6 +95,27 @@ func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.T
 	for _, p := range elected {
 		d.log.Warn("elected a leader that was not in sync; records may be lost", "partition", p.String(), "leader", d.leaderOf(p))
 	}
+	for _, p := range returned {
+		if away := awayReplicas(d.active.Image(), p); away != nil {
+			d.log.Warn("an unclean election chose the last leader while other replicas are away; records that only they have are lost",
+				"partition", p.String(), "leader", d.leaderOf(p), "away", away)
+		}
+	}
+}
+
+// awayReplicas returns the replicas of a partition whose brokers are fenced or not registered.
+func awayReplicas(image *metadata.Image, tp kafka.TopicPartition) (away []kafka.BrokerID) {
+	t := image.Topic(tp.Topic)
+	if t == nil {
+		return nil
+	}
+	p, _ := t.Partition(tp.Partition)
+	for _, id := range p.Replicas {
+		if b := image.Broker(id); b == nil || b.Fenced {
+			away = append(away, id)
+		}
+	}
+	return away
 }
 
 // logRecovery logs what the recovery from a lost quorum still needs. s may be nil.
