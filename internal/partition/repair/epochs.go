@@ -65,6 +65,9 @@ func (r *Replicas) firstInEpoch(id kafka.BrokerID, s Span, epoch kafka.LeaderEpo
 type Doubt struct {
 	Last          kafka.Offset
 	Epoch, Listed kafka.LeaderEpoch
+	// BeforeHistory is set if the history begins after the batch. Listed is then only an upper
+	// bound.
+	BeforeHistory bool
 	WillCompact   bool // a cleaner works on this log
 	// Overdue is set if other replicas have waited long for the answer. One of them may have the
 	// same doubt, and then doesn't send the batch either.
@@ -93,7 +96,7 @@ func (r *Replicas) WrongEpoch(d Doubt) (wrong bool, unknown error) {
 			continue
 		}
 		switch b := a.Batches[0]; {
-		case b.Last == d.Last && b.Epoch == d.Listed:
+		case b.Last == d.Last && (b.Epoch == d.Listed || d.BeforeHistory && b.Epoch < d.Listed):
 			return true, nil
 		case b.Last == d.Last && b.Epoch == d.Epoch:
 			confirmed = true

@@ -59,8 +59,10 @@ func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.Epo
 		return true
 	}
 	damaged := l.Damage() != nil
+	_, inHistory := l.EpochAt(d.LastOffset)
 	wrong, unknown := others.WrongEpoch(repair.Doubt{
-		Last: d.LastOffset, Epoch: d.Epoch, Listed: d.Listed, WillCompact: l.Config().Compact && !damaged, Overdue: late && damaged,
+		Last: d.LastOffset, Epoch: d.Epoch, Listed: d.Listed, BeforeHistory: !inHistory,
+		WillCompact: l.Config().Compact && !damaged, Overdue: late && damaged,
 	})
 	if !wrong {
 		return unknown == nil

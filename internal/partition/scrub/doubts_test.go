@@ -114,15 +114,21 @@ func TestDoubtWaitsForAnswer(t *testing.T) {
 
 // A history that is rebuilt from the log begins after a first batch whose epoch is too high.
 func TestFlippedEpochBeforeHistory(t *testing.T) {
-	inWorld(t, false, func(w *world, n *node) {
-		w.script("a b c | d", "", "", "")
-		n.flip(n.batches()[0], 14, 2)
-		n.must(n.disk.Remove(logPath + "/" + logfile.EpochsFile))
-		n.removeAll(logfile.SegmentListFile)
-		n.kill()
-		w.settle()
-		n.verify()
-	})
+	for _, first := range []kafka.LeaderEpoch{0, 1} {
+		inWorld(t, false, func(w *world, n *node) {
+			w.writeEpochs(first, 1, 1, 1)
+			for _, o := range w.nodes {
+				o.sync()
+			}
+			n.flip(n.batches()[0], 14, 2)
+			n.must(n.disk.Remove(logPath + "/" + logfile.EpochsFile))
+			n.removeAll(logfile.SegmentListFile)
+			n.kill()
+			w.settle()
+			w.settle()
+			n.verify()
+		})
+	}
 }
 
 // The others have compacted the batch away. No cleaner will do so here, because its segment differs
