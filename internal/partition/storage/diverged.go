@@ -57,11 +57,13 @@ func (h Health) CheckTail(offset kafka.Offset) error {
 const DivergedSuffix = ".diverged"
 
 // MayHaveSavedRecords reports whether the log's directory has records outside the log, in a file of
-// SaveTail or a segment that was set aside. It returns true if the directory can't be listed.
+// SaveTail or a segment that was set aside. It returns true if the directory can't be listed. The
+// earlier attempts of a first copy don't count, because they would go with its end anyway.
 func (l *Log) MayHaveSavedRecords() bool {
 	entries, err := l.fs.List(l.Path())
 	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return strings.HasSuffix(e.Name(), DivergedSuffix) || strings.Contains(e.Name(), logfile.LogSuffix+logfile.AsideSuffix)
+		isAside := strings.Contains(e.Name(), logfile.LogSuffix+logfile.AsideSuffix) && !strings.Contains(e.Name(), EarlierCopyInfix)
+		return isAside || strings.HasSuffix(e.Name(), DivergedSuffix)
 	})
 }
 

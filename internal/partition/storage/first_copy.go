@@ -67,8 +67,8 @@ func (l *opening) loadFirstCopy(names []string) error {
 	}
 	for _, name := range names {
 		// Without a mark the copy never begins again, but its earlier attempt must still go.
-		if end, ok := earlierCopyEnd(name); ok {
-			l.firstCopy.CompareAndSwap(nil, &firstCopy{kafka.NoBroker, end})
+		if s, ok := parseEarlierSegment(name); ok {
+			l.firstCopy.CompareAndSwap(nil, &firstCopy{kafka.NoBroker, s.attemptEnd})
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (l *Log) endFirstCopyLocked() {
 		return
 	}
 	l.firstCopy.Store(nil)
-	if earlier, _, err := l.earlierCopy(); err == nil && l.removeAll(earlier) == nil {
+	if l.endEarlierCopy() == nil {
 		_ = l.removeMark(c.goal, c.suffix())
 	}
 }

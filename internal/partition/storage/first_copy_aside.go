@@ -12,28 +12,55 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
-// EarlierCopyInfix stands in the names of those segments, before the end offset of their copy.
+// EarlierCopyInfix stands in the names of those segments, before the end offset of their attempt.
 const EarlierCopyInfix = logfile.LogSuffix + logfile.AsideSuffix + ".first-copy-to-"
 
-// BeginFirstCopyAgain empties the log, which then begins at start. Of all attempts, the one that
-// has come furthest stays aside.
+// earlierSegment is a segment that is aside.
+type earlierSegment struct {
+	name             string
+	base, attemptEnd kafka.Offset
+}
+
+func parseEarlierSegment(name string) (_ earlierSegment, ok bool) {
+	base, suffix, isSegmentName := logfile.ParseSegmentName(name)
+	number, found := strings.CutPrefix(suffix, EarlierCopyInfix)
+	end, err := strconv.ParseInt(number, 10, 64)
+	return earlierSegment{name, base, end}, isSegmentName && found && err == nil
+}
+
+func (l *Log) earlierSegments() (all []earlierSegment, _ error) {
+	entries, err := l.fs.List(l.path)
+	for _, e := range entries {
+		if s, ok := parseEarlierSegment(e.Name()); ok {
+			all = append(all, s)
+		}
+	}
+	return all, err
+}
+
+// BeginFirstCopyAgain empties the log, which then begins at start. Its segments go aside, unless an
+// earlier attempt has come as far. They replace the attempts that are shorter.
 func (l *Log) BeginFirstCopyAgain(start kafka.Offset, now time.Time) error {
 	return l.truncate(start, func() error {
-		earlier, earlierEnd, err := l.earlierCopy()
+		earlier, err := l.earlierSegments()
 		if err != nil {
 			return err
 		}
+		// After a crash, an attempt may lack its first segments, which are then still in the log.
+		covers := func(s earlierSegment) bool { return s.base <= l.LocalStartOffset() && s.attemptEnd >= l.EndOffset() }
 		discard := l.truncateSegmentsLocked
-		if l.EndOffset() > earlierEnd {
+		if !slices.ContainsFunc(earlier, covers) {
+			shorter := slices.DeleteFunc(earlier, func(s earlierSegment) bool { return s.attemptEnd >= l.EndOffset() })
 			discard = func(segments []*segment.Segment, now time.Time) error {
 				if err := l.keepEarlierCopyLocked(segments, now); err != nil {
 					return err
 				}
-				return l.removeAll(earlier)
+				return l.removeEarlier(shorter)
 			}
 		}
 		return l.restartByLocked(discard, &Prefix{Start: start, End: start}, l.Tier().On(), now)
@@ -53,27 +80,36 @@ func (l *Log) keepEarlierCopyLocked(segments []*segment.Segment, now time.Time) 
 	return l.truncateSegmentsLocked(segments, now)
 }
 
-// earlierCopy returns the paths of the segments that are aside, and where they end.
-func (l *Log) earlierCopy() (paths []string, end kafka.Offset, _ error) {
-	entries, err := l.fs.List(l.path)
-	for _, e := range entries {
-		if to, ok := earlierCopyEnd(e.Name()); ok {
-			paths, end = append(paths, l.path+"/"+e.Name()), max(end, to)
+// endEarlierCopy removes the segments that are aside. If the partition has given up some of their
+// offsets, they get names that nothing removes instead.
+func (l *Log) endEarlierCopy() error {
+	earlier, err := l.earlierSegments()
+	if err != nil {
+		return err
+	}
+	mayHaveLost := func(s earlierSegment) bool {
+		return slices.ContainsFunc(l.Border().GivenUp, func(lost border.Span) bool { return lost.First < s.attemptEnd })
+	}
+	if !slices.ContainsFunc(earlier, mayHaveLost) {
+		return l.removeEarlier(earlier)
+	}
+	for _, s := range earlier {
+		name, err := l.asideName(s.base)
+		if err == nil {
+			err = l.fs.Rename(l.path+"/"+s.name, name)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return paths, end, err
+	l.dir.note("kept an earlier copy in .aside files, because it may have records that the partition has given up", "partition", l.partition,
+		"dir", l.path, "fix", "read them with highwater recover-records, and then remove them")
+	return l.fs.SyncDir(l.path)
 }
 
-// earlierCopyEnd returns where the copy ends that a file has belonged to, if it is one of them.
-func earlierCopyEnd(name string) (_ kafka.Offset, ok bool) {
-	_, number, found := strings.Cut(name, EarlierCopyInfix)
-	end, err := strconv.ParseInt(number, 10, 64)
-	return end, found && err == nil
-}
-
-func (l *Log) removeAll(paths []string) (err error) {
-	for _, path := range paths {
-		err = errors.Join(err, logfile.UnlessNotExist(l.fs.Remove(path)))
+func (l *Log) removeEarlier(segments []earlierSegment) (err error) {
+	for _, s := range segments {
+		err = errors.Join(err, logfile.UnlessNotExist(l.fs.Remove(l.path+"/"+s.name)))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -40,7 +41,7 @@ func filesOf(t *testing.T, l *Log, match func(name string) bool) (names []string
 
 func isEarlierCopy(name string) bool { return strings.Contains(name, EarlierCopyInfix) }
 
-// Wherever the process ends, each record is still in the log or aside.
+// Wherever the process ends, each record is aside once the next one has begun the copy again.
 func TestFirstCopyKeepsRecordsInCrash(t *testing.T) {
 	for calls, ended := 0, true; ended; calls++ {
 		fsys := vfs.NewMem()
@@ -57,8 +58,8 @@ func TestFirstCopyKeepsRecordsInCrash(t *testing.T) {
 		fsys.SetFault(nil)
 		_, l, err := startLogs(fsys, DefaultConfig())
 		must(t, err)
-		hasRecords := func(name string) bool { return isEarlierCopy(name) || strings.HasSuffix(name, logfile.LogSuffix) }
-		if names, size := filesOf(t, l, hasRecords); size != want {
+		must(t, l.BeginFirstCopyAgain(0, time.UnixMilli(0)))
+		if names, size := filesOf(t, l, isEarlierCopy); size != want {
 			t.Fatalf("after %d calls, %v have %d of %d bytes", calls, names, size, want)
 		}
 	}
@@ -78,6 +79,22 @@ func TestEarlierCopyGoesWithoutMark(t *testing.T) {
 		if aside, _ := filesOf(t, l, isEarlierCopy); len(aside) != wantAside {
 			t.Errorf("the log ends at %d, and %v is aside", l.EndOffset(), aside)
 		}
+	}
+}
+
+// The earlier attempt may have the only copy of records that the new leader has given up.
+func TestEarlierCopyStaysAfterLoss(t *testing.T) {
+	_, l := copyingLog(t, vfs.NewMem())
+	must(t, errors.Join(l.BeginFirstCopyAgain(0, time.UnixMilli(0)), l.BeginFirstCopy(3, 10)))
+	if l.MayHaveSavedRecords() {
+		t.Error("a cancelled reassignment would leave the directory as a stray one")
+	}
+	l.border.change(func(b border.Border) border.Border { return b.With(border.Span{First: 0, End: 4}) })
+	copyAt(t, l, 4, 1, 6)
+	must(t, l.Flush(l.EndOffset()))
+	kept, _ := filesOf(t, l, func(name string) bool { return strings.HasSuffix(name, logfile.AsideSuffix) })
+	if len(kept) != 3 || !l.MayHaveSavedRecords() {
+		t.Errorf("only %v is kept", kept)
 	}
 }
 

@@ -84,7 +84,7 @@ func (l *opening) setAsideLocked(segments []*segment.Segment) ([]string, error) 
 }
 
 // asideName returns an unused file name.
-func (l *opening) asideName(base kafka.Offset) (string, error) {
+func (l *Log) asideName(base kafka.Offset) (string, error) {
 	for n := 1; ; n++ {
 		name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.AsideSuffix
 		if n > 1 {
