@@ -112,7 +112,11 @@ func (d *partitions) checkServed(n *raftNode, id int32) {
 	}
 	// Below cleaned, a later record may have replaced a tombstone. Retention removes markers too.
 	if v == nil && d.losesFiles() && end >= d.cleaned[id] {
-		v = d.returnedRecord(n, id, d.records[id][:end], got)
+		// After a restart, the cleaner acts on markers above the high watermark too, as in Kafka.
+		// Their outcomes were decided before they were written.
+		all, _ := d.storedRecords(n, l, l.EndOffset())
+		later := slices.DeleteFunc(all, func(r ledgerRecord) bool { return !r.marker || r.offset < end })
+		v = d.returnedRecord(n, id, slices.Concat(d.records[id][:end], later), slices.Concat(got, later))
 	}
 	if v != nil {
 		d.c.w.failAt(v.at, v.Invariant, "%s", v.Text)
