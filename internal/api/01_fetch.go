@@ -340,7 +340,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	case out.Records.Len() > 0:
 		s := recordsPool.Get().(*records)
 		s.Slice, s.from, s.offset = out.Records, rep, p.FetchOffset
-		q.Source, q.Border, size = s, out.Border, s.Len()
+		q.Source, q.Border, q.GapEpochs, size = s, out.Border, out.GapEpochs, s.Len()
 		more = size >= left
 	default:
 		out.Records.Release()

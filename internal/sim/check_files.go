@@ -101,24 +101,6 @@ func (d *partitions) awaitsTruncation(id int32, l *storage.Log, r ledgerRecord) 
 	return p.Leader == kafka.NoBroker && uncommitted && r.epoch < d.records[id][r.offset].epoch
 }
 
-// divergedInGap reports whether a record is a former leader's, and was replaced by one that
-// compaction may have removed. As in Kafka, a new replica takes the next epoch to begin after that
-// gap. If it leads, the former leader truncates too little.
-func (d *partitions) divergedInGap(id int32, r ledgerRecord) bool {
-	want := d.records[id]
-	if r.offset < 0 || r.offset >= min(d.cleaned[id], d.end(id)) || r.epoch >= want[r.offset].epoch {
-		return false
-	}
-	sameEpoch := r
-	sameEpoch.epoch = want[r.offset].epoch
-	if sameEpoch == want[r.offset] && len(d.flipped) > 0 {
-		return false // a cleaner has rewritten a batch with a flipped epoch
-	}
-	live, _ := liveValues(want)
-	at, isLive := live[want[r.offset].key]
-	return !isLive || at != r.offset
-}
-
 // isCommitted reports whether the ledger has this very record.
 func (d *partitions) isCommitted(id int32, r ledgerRecord) bool {
 	return r.offset >= 0 && r.offset < d.end(id) && r == d.records[id][r.offset]
@@ -151,14 +133,6 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *recordViolation {
 		return n.violation(whole, "R8", "still has damage")
 	}
 	for _, r := range got {
-		diverged := d.divergedInGap(id, r)
-		if diverged && r.offset >= l.HighWatermark() {
-			return n.violation(whole, "R8", "has yet to truncate offset %d", r.offset)
-		}
-		if diverged {
-			d.c.w.Abandon(divergenceHidden)
-			return nil
-		}
 		if d.awaitsTruncation(id, l, r) {
 			return n.violation(whole, "R8", "has no leader by which to truncate offset %d", r.offset)
 		}

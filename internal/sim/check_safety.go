@@ -101,12 +101,6 @@ func (d *partitions) checkServed(n *raftNode, id int32) {
 	}
 	end := min(l.HighWatermark(), d.end(id))
 	got, v := d.storedRecords(n, l, end)
-	for _, r := range got {
-		if d.divergedInGap(id, r) {
-			d.c.w.Abandon(divergenceHidden)
-			return
-		}
-	}
 	if v == nil {
 		v = d.wrongRecord(n, id, got)
 	}

@@ -13,7 +13,6 @@ const (
 	noEligibleCopy    Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
 	onlyCopyCancelled Excuse = "a cancelled reassignment has removed the only copy of a committed record"
 	committedNowhere  Excuse = "the high watermark has passed records whose only copy is damaged"
-	divergenceHidden  Excuse = "compaction has hidden where a former leader's log diverges"
 	movedWithinGap    Excuse = "a batch has moved within a gap, before its segment had a digest"
 
 	wrongOffsetRead Excuse = "a reader has got a flipped offset that nothing had found yet"
@@ -62,7 +61,6 @@ var excuseTerms = map[Excuse]struct {
 	noEligibleCopy:    {recordsHarmed, 10},
 	onlyCopyCancelled: {recordsHarmed, 10},
 	committedNowhere:  {recordsHarmed, 30},
-	divergenceHidden:  {recordsHarmed, 30},
 	movedWithinGap:    {recordsHarmed, 30},
 
 	wrongOffsetRead: {misread, 1000},

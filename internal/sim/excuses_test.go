@@ -80,7 +80,7 @@ func excusedWorld(reasons ...Excuse) *World {
 func TestRunCountsAsItsWorstExcuse(t *testing.T) {
 	all := newTally()
 	all.add(excusedWorld(bothCopiesTaken, healedByOperator))
-	all.add(excusedWorld(noSource, divergenceHidden))
+	all.add(excusedWorld(noSource, committedNowhere))
 	all.add(excusedWorld(noSource))
 	all.add(excusedWorld())
 	if want := map[cost]int{recordsHarmed: 2, endedEarly: 1, noCost: 1}; !maps.Equal(all.costs, want) {

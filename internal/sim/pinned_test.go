@@ -81,6 +81,10 @@ func mutantSeeds() []mutantSeed {
 			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
 		{together, 1809210367, "FirstCopyMixesLeaders", "a first copy takes all of its compacted part from one leader",
 			mutant.Edit{"partition/replica/first_copy.go", `if beginAgain {`, `if false && beginAgain {`}},
+		{together, 1812003374, "FirstBatchUnchecked", "a standby's first batch must have the epoch in its source's history",
+			mutant.Edit{"partition/replica/damage.go", ` || q.Offset == log.LogStartOffset()`, ``}},
+		{together, 1812003277, "EpochsInGapsUnknown", "a follower learns the leader epochs that begin in gaps",
+			mutant.Edit{"partition/replica/follow.go", `if f.GapEpochs != nil {`, `if false {`}},
 		{togetherMildly, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
 			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},
 	}

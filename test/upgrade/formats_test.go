@@ -161,6 +161,7 @@ func names() map[string]string {
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
 		"lists since 0.6.0":   words(standby.IncompleteList, pair.Deletions, pair.KeptCuts),
 		"border since 0.6.0":  words(logfile.BorderFile, tagsOf(extension.LogBorder, extension.FetchBorder)),
+		"epochs since 0.6.0":  tagsOf(extension.GapEpochs),
 		"marks since 0.6.0":   words(storage.IsFirstCopyMark("00000000000000000005.first-copy-from-3.deleted"), storage.EarlierCopyInfix),
 		"tiers since 0.6.0":   words(safeguard.AcceptedLossNote, tagsOf(extension.SkipRemote, extension.AdoptTiered)),
 		"end of a log":        hex.EncodeToString(logEnd.AppendTo(nil)),

@@ -48,6 +48,7 @@ var (
 	DoubtedOffsets  = field("ListOffsets, partition", 18521) // only 0.5.0 sends it
 	LogBorder       = field("ListOffsets, partition", 18522)
 	FetchBorder     = field("Fetch, partition", 18519)
+	GapEpochs       = field("Fetch, partition", 18520)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)

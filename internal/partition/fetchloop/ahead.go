@@ -61,7 +61,7 @@ func (c *Copier) fetchAhead(now time.Time, send bool) (err error) {
 	for _, u := range c.unwritten {
 		p, q := u.p, u.response
 		p.ahead = replica.Position{}
-		err := p.replica.AppendFetched(now, u.at, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, Border: q.Border})
+		err := p.replica.AppendFetched(now, u.at, fetched(q))
 		switch {
 		case p.removed:
 		case err != nil && !errors.Is(err, replica.ErrSuperseded):

@@ -517,6 +517,11 @@ func (p *partition) commitsEnd(request int64, q *wire.FetchPartitionResponse) bo
 	return endOf(replica.Position{}, q.Records) == replica.Position{Offset: p.asked.Offset, LastEpoch: p.asked.LastEpoch}
 }
 
+// fetched returns what a replica needs of a response.
+func fetched(q *wire.FetchPartitionResponse) replica.Fetched {
+	return replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, Border: q.Border, GapEpochs: q.GapEpochs}
+}
+
 // take passes the response for one partition to its replica.
 func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionResponse) {
 	var err error
@@ -531,7 +536,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		c.truncateDiverging(now, p, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset})
 		return
 	default:
-		err = p.replica.AppendFetched(now, p.asked, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, Border: q.Border})
+		err = p.replica.AppendFetched(now, p.asked, fetched(q))
 		if err == nil {
 			c.charge(now, p, q)
 		}

@@ -53,8 +53,9 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 // checkForCopy checks what no checksum covers, before another broker copies some records. It
 // releases them after an error, or if the check needs further calls.
 func checkForCopy(now time.Time, log *storage.Log, reader Reader, q ReadRequest, records *storage.Slice) (checking bool, _ error) {
-	// A repair names no epoch, and compares the batches with its own history.
-	if reader.Follower >= 0 || q.LastFetchedEpoch != kafka.NoLeaderEpoch {
+	// A repair names no epoch, and compares the batches with its own history. A standby names none
+	// either while its log is empty.
+	if reader.Follower >= 0 || q.LastFetchedEpoch != kafka.NoLeaderEpoch || q.Offset == log.LogStartOffset() {
 		if err := log.CheckFirstBatch(records, q.LastFetchedEpoch); err != nil {
 			records.Release()
 			return false, err

@@ -7,6 +7,7 @@ package replica
 // now follows another leader.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -93,6 +95,7 @@ type Fetched struct {
 	HighWatermark kafka.Offset
 	LogStart      kafka.Offset
 	Border        border.Source
+	GapEpochs     []logfile.EpochStart
 }
 
 // source returns what a log learns of the leader's border. Kafka and Highwater 0.5.0 send none. In
@@ -154,6 +157,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			a, err = appendCopy(now, log, v, f.source(log))
 			if errors.Is(err, storage.ErrFull) && log.EndOffset() == p.Offset && f.HighWatermark <= p.Offset {
 				a, err = log.AppendMarkers(v, now) // the leader may be waiting for this replica
+			}
+			if f.GapEpochs != nil { // also if only some batches had space
+				err = cmp.Or(log.LearnGapEpochs(f.GapEpochs, p.Offset, v.Batches), err)
 			}
 			switch {
 			case err == nil:

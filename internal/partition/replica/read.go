@@ -68,8 +68,9 @@ type Read struct {
 	// Checking is set if Records is empty, because its segment is being checked for a copy. The
 	// reader should ask again at once.
 	Checking bool
-	// Border is for another broker that copies Records.
-	Border border.Source
+	// Border is for another broker that copies Records, and GapEpochs for a follower.
+	Border    border.Source
+	GapEpochs []logfile.EpochStart
 	// Log is the log from which Records were read.
 	Log *storage.Log
 
@@ -187,6 +188,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	}
 	if follower || reader.Repairing { // after the read, because a clean may have come before it
 		out.Border = log.Border().ForCopy(q.Offset)
+	}
+	if follower && out.Border.Sent && out.Records.Len() > 0 {
+		out.GapEpochs = log.GapEpochs(q.Offset)
 	}
 	if out.inISR {
 		out.Records.SetReader(disk.Urgent)

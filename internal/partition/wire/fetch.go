@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -291,7 +292,8 @@ type FetchPartitionResponse struct {
 	LeaderEpoch        kafka.LeaderEpoch
 	SnapshotEndOffset  kafka.Offset
 	SnapshotEpoch      kafka.LeaderEpoch
-	Border             border.Source // our own; see extension.FetchBorder
+	Border             border.Source        // our own; see extension.FetchBorder
+	GapEpochs          []logfile.EpochStart // our own; see extension.GapEpochs
 
 	AbortedTransactions  []storage.AbortedTxn // nil means null, as for read_uncommitted
 	PreferredReadReplica kafka.BrokerID       // version 11; -1
@@ -453,6 +455,9 @@ func appendRecordsLen(b []byte, flexible bool, n int) []byte {
 	return AppendInt32(b, int32(n))
 }
 
+// epochStartSize is the size of an element of GapEpochs.
+const epochStartSize = 4 + 8
+
 func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 	diverging := p.DivergingEpoch != -1 || p.DivergingEndOffset != -1
 	leader := p.LeaderID != -1 || p.LeaderEpoch != -1
@@ -480,6 +485,13 @@ func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 	if p.Border.Sent {
 		b[at]++
 		b = appendInt64(append(AppendUvarint(b, extension.FetchBorder.Tag()), 8), p.Border.Offset)
+	}
+	if len(p.GapEpochs) > 0 {
+		b[at]++
+		b = AppendUvarint(AppendUvarint(b, extension.GapEpochs.Tag()), uint32(len(p.GapEpochs)*epochStartSize))
+		for _, e := range p.GapEpochs {
+			b = appendInt64(AppendInt32(b, int32(e.Epoch)), e.Start)
+		}
 	}
 	return b
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -201,6 +202,11 @@ func (p *FetchPartitionResponse) decode(d *Decoder, version int16) {
 			d.SkipTags()
 		case extension.FetchBorder.Tag():
 			p.Border = border.Source{Offset: d.Int64(), Sent: true}
+		case extension.GapEpochs.Tag():
+			for ; size >= epochStartSize && !d.failed; size -= epochStartSize {
+				p.GapEpochs = append(p.GapEpochs, logfile.EpochStart{Epoch: kafka.LeaderEpoch(d.Int32()), Start: d.Int64()})
+			}
+			d.Skip(size)
 		default:
 			d.Skip(size)
 		}

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -48,6 +50,22 @@ func BenchmarkSmallAfterLarge(b *testing.B) {
 }
 
 // Kafka's followers read the response with generated code, like kmsg.
+func TestGapEpochsAreTaggedField(t *testing.T) {
+	const version = 17
+	want := []logfile.EpochStart{{Epoch: 3, Start: 7}, {Epoch: 4, Start: 1 << 40}}
+	var sent, got FetchResponse
+	var r rpc.Response
+	sent.Add("", kafka.TopicID{1}, 0).GapEpochs = want
+	sent.AppendTo(&r, version)
+	if !got.Decode(r.Buf, version, nil) || !slices.Equal(got.Topics[0].Partitions[0].GapEpochs, want) {
+		t.Errorf("got %+v", got)
+	}
+	generic := kmsg.FetchResponse{Version: version}
+	if err := generic.ReadFrom(r.Buf); err != nil || !extension.GapEpochs.IsSet(&generic.Topics[0].Partitions[0].UnknownTags) {
+		t.Errorf("kmsg reads %+v, %v", generic, err)
+	}
+}
+
 func TestBorderIsTaggedField(t *testing.T) {
 	const version = 17
 	for _, want := range []border.Source{{}, {Sent: true}, {Offset: 1 << 40, Sent: true}} {
