@@ -16,6 +16,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"sync/atomic"
 
@@ -300,6 +301,9 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 	if v.next+offsets == synced && b.Next > synced && !followsDamage {
 		return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
 	}
+	if followsDamage && v.flippedPastRecoveryPoint(b, synced) {
+		return fmt.Sprintf("the batch begins at offset %d, but the damaged bytes before it can't have had so many records", b.First)
+	}
 	last, indexed := v.indexed(b.Pos)
 	fitsIntoGap := last < b.First && last+1-offsets >= v.next
 	if indexed && fitsIntoGap {
@@ -309,6 +313,17 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 		v.rejectLast()
 	}
 	return ""
+}
+
+// maxRecordsPerByte is more than any codec packs into a byte, because each record has another
+// offset.
+const maxRecordsPerByte = 16
+
+// flippedPastRecoveryPoint reports whether a batch after damage is too far ahead for the damaged
+// bytes, and would end at the recovery point without one bit of its offset.
+func (v *scanner) flippedPastRecoveryPoint(b *segment.IntactBatch, synced kafka.Offset) bool {
+	jump, damagedBytes := b.Next-synced, b.Pos-v.found[len(v.found)-1].From
+	return jump > maxRecordsPerByte*damagedBytes && bits.OnesCount64(uint64(jump)) == 1 && b.First-jump >= v.next
 }
 
 // accept counts a batch as intact. That ends the damaged range before it.
