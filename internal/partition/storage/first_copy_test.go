@@ -48,7 +48,8 @@ func TestFirstCopyKeepsRecordsInCrash(t *testing.T) {
 		d, l := copyingLog(t, fsys)
 		want, left := l.Size(), calls
 		fsys.SetFault(func(vfs.Op) error {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return syscall.EIO
 			}
 			return nil

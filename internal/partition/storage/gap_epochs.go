@@ -58,13 +58,13 @@ func (l *Log) LearnGapEpochs(epochs []logfile.EpochStart, from kafka.Offset, bat
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	// A history that began before the first segment would make that segment's predecessor seem lost.
+	// If the history began before the first segment, a segment would seem to be missing.
 	hidden = slices.DeleteFunc(hidden, func(e logfile.EpochStart) bool { return e.Start < l.LocalStartOffset() })
 	l.epochs.prepend(hidden)
 	for _, e := range hidden {
 		l.epochs.insert(e)
 	}
-	// Recovery can't rebuild these entries from the batches. On a full disk, the next sync tries again.
+	// Recovery can't rebuild these entries. On a full disk, the next sync writes them.
 	if err := l.epochs.write(l.fs, l.path, l.EndOffset()); err != nil && !vfs.NoSpace(err) {
 		return l.fail(err)
 	}

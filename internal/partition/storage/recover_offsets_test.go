@@ -84,6 +84,24 @@ func TestLastOffsetJumpsAfterDamage(t *testing.T) {
 	}
 }
 
+// A compacted log may have gaps, but no cleaner has worked on its last segment.
+func TestLastOffsetJumpsInCompactedLog(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	c.Compact = true
+	d, l := faultLog(t, fsys, c)
+	copyAt(t, l, 0, 1, 2)
+	must(t, errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
+	edit(t, fsys, firstSegment, func(b []byte) []byte {
+		b[7] ^= 32
+		return b
+	})
+	_, l, err := startLogs(fsys, c)
+	must(t, err)
+	if end := l.EndOffset(); end > 2 {
+		t.Errorf("the log ends at %d", end)
+	}
+}
+
 // scanLog checks every segment, as the scrub does.
 func scanLog(t *testing.T, l *Log) {
 	t.Helper()

@@ -293,17 +293,15 @@ func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
 
 // checkGap looks for evidence that the gap before a batch comes from a wrong offset.
 func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
-	if b.First <= v.next || b.Legacy || v.border.GapsAreUsual(v.next, v.compacted) {
+	usual := v.border.GapsAreUsual(v.next, v.compacted)
+	if b.First <= v.next || b.Legacy || usual && v.sealed {
 		return ""
 	}
-	offsets, synced := b.Next-b.First, v.log.recovery.Load()
-	followsDamage := v.last == nil && v.found != nil
-	if v.next+offsets == synced && b.Next > synced && !followsDamage {
-		return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
+	// The active segment may have copied a gap, but none that spans its recovery point.
+	if fault := v.checkJump(b); fault != "" || usual {
+		return fault
 	}
-	if followsDamage && v.flippedPastRecoveryPoint(b, synced) {
-		return fmt.Sprintf("the batch begins at offset %d, but the damaged bytes before it can't have had so many records", b.First)
-	}
+	offsets := b.Next - b.First
 	last, indexed := v.indexed(b.Pos)
 	fitsIntoGap := last < b.First && last+1-offsets >= v.next
 	if indexed && fitsIntoGap {
@@ -319,11 +317,21 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 // offset.
 const maxRecordsPerByte = 16
 
-// flippedPastRecoveryPoint reports whether a batch after damage is too far ahead for the damaged
-// bytes, and would end at the recovery point without one bit of its offset.
-func (v *scanner) flippedPastRecoveryPoint(b *segment.IntactBatch, synced kafka.Offset) bool {
-	jump, damagedBytes := b.Next-synced, b.Pos-v.found[len(v.found)-1].From
-	return jump > maxRecordsPerByte*damagedBytes && bits.OnesCount64(uint64(jump)) == 1 && b.First-jump >= v.next
+// checkJump finds a batch after a gap that should end at the recovery point, but lies beyond it.
+func (v *scanner) checkJump(b *segment.IntactBatch) (fault string) {
+	jump := b.Next - v.log.recovery.Load()
+	if followsDamage := v.last == nil && v.found != nil; !followsDamage {
+		if b.First-jump == v.next {
+			return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
+		}
+		return ""
+	}
+	// Damage hides where it should begin. So the jump must be one bit, and too far for those bytes.
+	damagedBytes := b.Pos - v.found[len(v.found)-1].From
+	if jump > maxRecordsPerByte*damagedBytes && bits.OnesCount64(uint64(jump)) == 1 && b.First-jump >= v.next {
+		return fmt.Sprintf("the batch begins at offset %d, but the damaged bytes before it can't have had so many records", b.First)
+	}
+	return ""
 }
 
 // accept counts a batch as intact. That ends the damaged range before it.
