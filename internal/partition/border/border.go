@@ -156,6 +156,7 @@ type Source struct {
 	// Offset is that border. Unless Sent is set, it is only a guess that saves writes, or 0.
 	Offset kafka.Offset
 	Sent   bool
+	Lost   Span // the next offsets that it has given up, if any
 }
 
 // ForCopy returns what a copy from an offset on must know. That is nothing if no gap follows.
@@ -163,7 +164,8 @@ func (b Border) ForCopy(from kafka.Offset) Source {
 	if from >= max(b.Limit(), b.LastGapEnd()) {
 		return Source{}
 	}
-	return Source{Offset: b.Limit(), Sent: true}
+	lost, _ := b.NextGivenUp(from)
+	return Source{Offset: b.Limit(), Sent: true, Lost: lost}
 }
 
 // Copied returns b for a log that copies a gap. The source serves no gap above its border, unless

@@ -41,11 +41,15 @@ func (n newReplica) copy(first, highWatermark, compactedBelow kafka.Offset) erro
 
 // copyThree appends three records from a leader that has compacted its log below an offset.
 func copyThree(t *testing.T, r *Replica, first, highWatermark, compactedBelow kafka.Offset) error {
+	return copyFrom(t, r, first, highWatermark, border.Source{Offset: compactedBelow, Sent: true})
+}
+
+func copyFrom(t *testing.T, r *Replica, first, highWatermark kafka.Offset, leader border.Source) error {
 	records := batch(t, 3, t0.UnixMilli(), -1, 0)
 	binary.BigEndian.PutUint64(records, uint64(first))
 	binary.BigEndian.PutUint32(records[12:], 0) // its leader epoch
 	at, _ := r.Position()
-	return r.AppendFetched(t0, at, Fetched{Records: records, HighWatermark: highWatermark, Border: border.Source{Offset: compactedBelow, Sent: true}})
+	return r.AppendFetched(t0, at, Fetched{Records: records, HighWatermark: highWatermark, Border: leader})
 }
 
 // files returns the paths of the log's files with a text in their names.
@@ -146,6 +150,25 @@ func TestFirstCopyKeepsItsLongestAttempt(t *testing.T) {
 	if aside := n.files(logfile.AsideSuffix); aside != nil {
 		t.Errorf("%v stays after the copy", aside)
 	}
+}
+
+// The earlier attempt may have the only copy of records that the new leader has given up.
+func TestFirstCopyKeepsWhatItsLeaderHasLost(t *testing.T) {
+	f := func(lost border.Span, wantKept bool) {
+		t.Helper()
+		n := beginFirstCopy(t)
+		n.elect(3)
+		if err := n.copy(7, 10, 8); !errors.Is(err, ErrSuperseded) || n.log().MayHaveSavedRecords() {
+			t.Fatalf("got %v, or a cancelled reassignment would leave a stray directory", err)
+		}
+		leaders := border.Border{Offset: 8, GivenUp: []border.Span{lost}}
+		must.Succeed(t, errors.Join(copyFrom(t, n.get("a", 0), 7, 10, leaders.ForCopy(0)), n.log().Flush(10)))
+		if aside := n.files(logfile.AsideSuffix); (aside != nil) != wantKept || n.log().MayHaveSavedRecords() != wantKept {
+			t.Errorf("the leader has lost %v, and %v is aside", lost, aside)
+		}
+	}
+	f(border.Span{First: 2, End: 4}, true)
+	f(border.Span{First: 3, End: 4}, false)
 }
 
 func TestFirstCopyMovesToAnotherDirectory(t *testing.T) {

@@ -145,7 +145,7 @@ func (l *Log) endFirstCopyLocked() {
 		return
 	}
 	l.firstCopy.Store(nil)
-	if l.endEarlierCopy() == nil {
+	if earlier, err := l.earlierSegments(); err == nil && l.removeEarlier(earlier) == nil {
 		_ = l.removeMark(c.goal, c.suffix())
 	}
 }

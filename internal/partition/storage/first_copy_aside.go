@@ -80,19 +80,28 @@ func (l *Log) keepEarlierCopyLocked(segments []*segment.Segment, now time.Time) 
 	return l.truncateSegmentsLocked(segments, now)
 }
 
-// endEarlierCopy removes the segments that are aside. If the partition has given up some of their
-// offsets, they get names that nothing removes instead.
-func (l *Log) endEarlierCopy() error {
-	earlier, err := l.earlierSegments()
-	if err != nil {
+// KeepEarlierCopy is for a leader that has given up offsets. If the segments that are aside may
+// have some of them, they get names that nothing removes.
+func (l *Log) KeepEarlierCopy(lost border.Span) error {
+	if lost.Empty() || l.firstCopy.Load() == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	mayHaveLost := func(s earlierSegment) bool {
-		return slices.ContainsFunc(l.Border().GivenUp, func(lost border.Span) bool { return lost.First < s.attemptEnd })
+	earlier, err := l.earlierSegments()
+	if err == nil && slices.ContainsFunc(earlier, func(s earlierSegment) bool { return lost.First < s.attemptEnd }) {
+		err = l.keepForGoodLocked(earlier)
 	}
-	if !slices.ContainsFunc(earlier, mayHaveLost) {
-		return l.removeEarlier(earlier)
+	if err != nil {
+		return l.fail(err)
 	}
+	return nil
+}
+
+func (l *Log) keepForGoodLocked(earlier []earlierSegment) error {
 	for _, s := range earlier {
 		name, err := l.asideName(s.base)
 		if err == nil {

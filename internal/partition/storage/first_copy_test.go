@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/border"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -80,22 +78,6 @@ func TestEarlierCopyGoesWithoutMark(t *testing.T) {
 		if aside, _ := filesOf(t, l, isEarlierCopy); len(aside) != wantAside {
 			t.Errorf("the log ends at %d, and %v is aside", l.EndOffset(), aside)
 		}
-	}
-}
-
-// The earlier attempt may have the only copy of records that the new leader has given up.
-func TestEarlierCopyStaysAfterLoss(t *testing.T) {
-	_, l := copyingLog(t, vfs.NewMem())
-	must(t, errors.Join(l.BeginFirstCopyAgain(0, time.UnixMilli(0)), l.BeginFirstCopy(3, 10)))
-	if l.MayHaveSavedRecords() {
-		t.Error("a cancelled reassignment would leave the directory as a stray one")
-	}
-	l.border.change(func(b border.Border) border.Border { return b.With(border.Span{First: 0, End: 4}) })
-	copyAt(t, l, 4, 1, 6)
-	must(t, l.Flush(l.EndOffset()))
-	kept, _ := filesOf(t, l, func(name string) bool { return strings.HasSuffix(name, logfile.AsideSuffix) })
-	if len(kept) != 3 || !l.MayHaveSavedRecords() {
-		t.Errorf("only %v is kept", kept)
 	}
 }
 

@@ -484,7 +484,8 @@ func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 	}
 	if p.Border.Sent {
 		b[at]++
-		b = appendInt64(append(AppendUvarint(b, extension.FetchBorder.Tag()), 8), p.Border.Offset)
+		b = appendInt64(append(AppendUvarint(b, extension.FetchBorder.Tag()), 3*8), p.Border.Offset)
+		b = appendInt64(appendInt64(b, p.Border.Lost.First), p.Border.Lost.End)
 	}
 	if len(p.GapEpochs) > 0 {
 		b[at]++

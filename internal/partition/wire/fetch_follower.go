@@ -201,7 +201,7 @@ func (p *FetchPartitionResponse) decode(d *Decoder, version int16) {
 			p.SnapshotEndOffset, p.SnapshotEpoch = d.Int64(), kafka.LeaderEpoch(d.Int32())
 			d.SkipTags()
 		case extension.FetchBorder.Tag():
-			p.Border = border.Source{Offset: d.Int64(), Sent: true}
+			p.Border = border.Source{Offset: d.Int64(), Sent: true, Lost: border.Span{First: d.Int64(), End: d.Int64()}}
 		case extension.GapEpochs.Tag():
 			for ; size >= epochStartSize && !d.failed; size -= epochStartSize {
 				p.GapEpochs = append(p.GapEpochs, logfile.EpochStart{Epoch: kafka.LeaderEpoch(d.Int32()), Start: d.Int64()})

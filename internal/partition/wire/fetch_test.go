@@ -68,7 +68,7 @@ func TestGapEpochsAreTaggedField(t *testing.T) {
 
 func TestBorderIsTaggedField(t *testing.T) {
 	const version = 17
-	for _, want := range []border.Source{{}, {Sent: true}, {Offset: 1 << 40, Sent: true}} {
+	for _, want := range []border.Source{{}, {Sent: true}, {Offset: 1 << 40, Sent: true, Lost: border.Span{First: 3, End: 5}}} {
 		var sent, got FetchResponse
 		var r rpc.Response
 		sent.Add("", kafka.TopicID{1}, 0).Border = want
