@@ -887,7 +887,8 @@ func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b
 	}
 	end := next + b.LastOffset + 1 - b.FirstOffset
 	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
-	noCleanerExplainsIt := b.FirstOffset < next || !l.mayBeCleaned(next) || s == l.segments[len(l.segments)-1]
+	flippedInActive := s == l.segments[len(l.segments)-1] && differsInOneBit(b.FirstOffset, next)
+	noCleanerExplainsIt := b.FirstOffset < next || !l.mayBeCleaned(next) || flippedInActive
 	syncedThere := end == l.recoveryPoint && noCleanerExplainsIt
 	if rolled || syncedThere {
 		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)

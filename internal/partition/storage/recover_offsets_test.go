@@ -102,6 +102,23 @@ func TestLastOffsetJumpsInCompactedLog(t *testing.T) {
 	}
 }
 
+// Kafka can leave its recovery point within a gap, and so can an operator who copies a directory.
+func TestRecoveryPointInCopiedGap(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	c.Compact = true
+	d, l := faultLog(t, fsys, c)
+	copyAt(t, l, 0, 1, 1)
+	copyAt(t, l, 10, 1, 1)
+	must(t, errors.Join(l.Flush(l.EndOffset()), d.Abandon()))
+	point := []logfile.CheckpointEntry{{Partition: l.Partition(), Offset: 2}}
+	must(t, vfs.WriteFileAtomic(fsys, "d", logfile.RecoveryPointsFile, logfile.EncodeOffsets(point)))
+	_, l, err := startLogs(fsys, c)
+	must(t, err)
+	if l.EndOffset() != 11 || l.Damage() != nil {
+		t.Errorf("the log ends at %d, with the damage %v", l.EndOffset(), l.Damage())
+	}
+}
+
 // scanLog checks every segment, as the scrub does.
 func scanLog(t *testing.T, l *Log) {
 	t.Helper()

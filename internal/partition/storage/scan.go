@@ -294,10 +294,12 @@ func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
 // checkGap looks for evidence that the gap before a batch comes from a wrong offset.
 func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 	usual := v.border.GapsAreUsual(v.next, v.compacted)
-	if b.First <= v.next || b.Legacy || usual && v.sealed {
+	// No cleaner works on the active segment. A gap that it has copied rarely spans the recovery
+	// point.
+	flippedInActive := !v.sealed && differsInOneBit(b.First, v.next)
+	if b.First <= v.next || b.Legacy || usual && !flippedInActive {
 		return ""
 	}
-	// The active segment may have copied a gap, but none that spans its recovery point.
 	if fault := v.checkJump(b); fault != "" || usual {
 		return fault
 	}
@@ -328,11 +330,13 @@ func (v *scanner) checkJump(b *segment.IntactBatch) (fault string) {
 	}
 	// Damage hides where it should begin. So the jump must be one bit, and too far for those bytes.
 	damagedBytes := b.Pos - v.found[len(v.found)-1].From
-	if jump > maxRecordsPerByte*damagedBytes && bits.OnesCount64(uint64(jump)) == 1 && b.First-jump >= v.next {
+	if jump > maxRecordsPerByte*damagedBytes && differsInOneBit(b.First, b.First-jump) && b.First-jump >= v.next {
 		return fmt.Sprintf("the batch begins at offset %d, but the damaged bytes before it can't have had so many records", b.First)
 	}
 	return ""
 }
+
+func differsInOneBit(a, b kafka.Offset) bool { return bits.OnesCount64(uint64(a^b)) == 1 }
 
 // accept counts a batch as intact. That ends the damaged range before it.
 func (v *scanner) accept(b *segment.IntactBatch) {
