@@ -334,8 +334,8 @@ func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Bat
 		if err := b.Check(); err != nil {
 			return logfile.CorruptAt(file.Name(), at, "%v", err)
 		}
-		if last := b.LastOffset(); last < next || last >= s.Next() {
-			return logfile.CorruptAt(file.Name(), at, "the batch ends at offset %d, but only %d to %d are possible there", last, next, s.Next()-1)
+		if b.BaseOffset() < next || b.LastOffset() >= s.Next() {
+			return logfile.CorruptAt(file.Name(), at, "the batch has the offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), next, s.Next()-1)
 		}
 		next = b.NextOffset()
 		if more, err := f(b, at); err != nil || !more {

@@ -302,3 +302,18 @@ func TestCleanerKeepsMovedBatch(t *testing.T) {
 		n.wantKeys("a b c d")
 	})
 }
+
+// The same goes for a batch that has moved back onto a part of the one before it.
+func TestCleanerKeepsOverlappingBatch(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a b+a+d", "", "", "")
+		n.restart()
+		w.script("| e", "", "", "")
+		n.flip(n.batches()[1], 7, 0)
+		n.clean()
+		w.settle()
+		if all := n.batches(); all[len(all)-2].BaseOffset() != 1 {
+			w.failf("the batch stays at offset %d", all[len(all)-2].BaseOffset())
+		}
+	})
+}
