@@ -161,6 +161,7 @@ func newBroker(n *raftNode) (*broker, error) {
 }
 
 func (b *broker) register() {
+	b.n.hadShortLog = len(b.found.Short) > 0
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), b.n.c.id(), b.incarnation, int64(b.found.PreviousEpoch())
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: b.n.endpoint().Host, Port: 9092}}
