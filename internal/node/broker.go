@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -54,7 +56,8 @@ type brokerSide struct {
 	detacher admissionloop.Detacher
 	memory   api.MemoryShares // may be nil
 
-	found logdirs.Start // until the logs are recovered
+	found logdirs.Start       // until the logs are recovered
+	known logdirs.KnownTopics // until then too
 
 	uplink *uplink.Uplink // exists before the first image or leader arrives
 
@@ -92,6 +95,19 @@ func randomBytes() (b [16]byte) {
 	return b
 }
 
+// readKnownTopics notes the topics of the previous process, unless it has stopped cleanly.
+func (n *Node) readKnownTopics(context.Context) error {
+	crashed := func(d *storage.Dir) bool {
+		clean, _ := d.Clean()
+		return !clean
+	}
+	if slices.ContainsFunc(storageDirs(n.dirs.forPartitions()), crashed) {
+		n.broker.known = logdirs.KnownTopics{}
+		_, _ = raftloop.Stored{FS: n.dirs.fs, LogDir: n.static.MetadataLogDir}.Skim(n.broker.known.Note) // the next step reports damage
+	}
+	return nil
+}
+
 // recoverLogs opens every log, applies the current image, and starts the background work.
 func (n *Node) recoverLogs(ctx context.Context) error {
 	b := n.broker
@@ -110,6 +126,10 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}); err != nil {
 		return loadError(err)
 	}
+	if err := b.known.RestoreIDs(storageDirs(n.dirs.forPartitions())); err != nil {
+		n.log.Error("could not write partition.metadata", "error", err)
+	}
+	b.known = nil
 	n.betweenImages(n.startReplicas)
 	n.dirs.release = func() error { return n.dirs.closeLogs(b) }
 	n.startLags()

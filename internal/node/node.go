@@ -132,6 +132,9 @@ func (n *Node) steps() []step {
 	add("bind listeners", n.bind, n.unbind)
 	add("serve health and metrics", n.startMonitor, n.stopMonitor)
 	s = append(s, n.stallsStep(), n.quotaExpiryStep())
+	if n.static.IsBroker {
+		add("read known topics", n.readKnownTopics, nil)
+	}
 	add("open metadata log", n.openQuorum, n.closeQuorum)
 	if n.static.Migrates() {
 		add("start migration", n.startMigration, n.stopMigration)

@@ -79,6 +79,7 @@ type broker struct {
 	guards
 	dirs     []*replica.Dir
 	found    logdirs.Start
+	known    logdirs.KnownTopics
 	offline  *replica.Dir // the one of dirs that has failed, or nil
 	reviving *storage.Dir // its successor, until that is in service
 	replicas *replica.Set
@@ -138,6 +139,8 @@ func newBroker(n *raftNode) (*broker, error) {
 	if err := b.openDirs(); err != nil {
 		return nil, err
 	}
+	b.known = logdirs.KnownTopics{}
+	_, _ = raftloop.Stored{FS: n.disk, LogDir: "data"}.Skim(b.known.Note) // it has fetched nothing yet
 	now := n.clock()
 	if n.silence() > 0 {
 		b.watch = &watching{b: b, machine: liveness.New(n.id, b.incarnation, now)}
@@ -653,6 +656,9 @@ func (b *broker) recover() error {
 			return err
 		}
 		maps.Copy(refused, more)
+	}
+	if err := b.known.RestoreIDs(b.found.Dirs); err != nil {
+		return err
 	}
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag
 	b.options = fetchloop.Options{
