@@ -65,22 +65,25 @@ func TestJumpingOffsetHidesNoProducer(t *testing.T) {
 
 // Zeros hide where the last batch should begin, but a few bytes can't have had so many offsets.
 func TestLastOffsetJumpsAfterDamage(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
-	d, l := faultLog(t, fsys, c)
-	for range 3 {
-		copyAt(t, l, l.EndOffset(), 1, 2)
-	}
-	must(t, errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
-	edit(t, fsys, firstSegment, func(b []byte) []byte {
-		size := len(b) / 3
-		clear(b[size : 2*size])
-		b[2*size+5] ^= 1
-		return b
-	})
-	_, l, err := startLogs(fsys, c)
-	must(t, err)
-	if end := l.EndOffset(); end > 6 {
-		t.Errorf("the log ends at %d", end)
+	for _, compact := range []bool{false, true} {
+		fsys, c := vfs.NewMem(), DefaultConfig()
+		c.Compact = compact
+		d, l := faultLog(t, fsys, c)
+		for range 3 {
+			copyAt(t, l, l.EndOffset(), 1, 2)
+		}
+		must(t, errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
+		edit(t, fsys, firstSegment, func(b []byte) []byte {
+			size := len(b) / 3
+			clear(b[size : 2*size])
+			b[2*size+5] ^= 1
+			return b
+		})
+		_, l, err := startLogs(fsys, c)
+		must(t, err)
+		if end := l.EndOffset(); end > 6 {
+			t.Errorf("compacted %v: the log ends at %d", compact, end)
+		}
 	}
 }
 

@@ -294,13 +294,11 @@ func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
 // checkGap looks for evidence that the gap before a batch comes from a wrong offset.
 func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 	usual := v.border.GapsAreUsual(v.next, v.compacted)
-	// No cleaner works on the active segment. A gap that it has copied rarely spans the recovery
-	// point.
-	flippedInActive := !v.sealed && differsInOneBit(b.First, v.next)
-	if b.First <= v.next || b.Legacy || usual && !flippedInActive {
+	if b.First <= v.next || b.Legacy || usual && v.sealed {
 		return ""
 	}
-	if fault := v.checkJump(b); fault != "" || usual {
+	// No cleaner works on the active segment, but it may have copied a gap.
+	if fault := v.checkJump(b, usual); fault != "" || usual {
 		return fault
 	}
 	offsets := b.Next - b.First
@@ -320,10 +318,11 @@ func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 const maxRecordsPerByte = 16
 
 // checkJump finds a batch after a gap that should end at the recovery point, but lies beyond it.
-func (v *scanner) checkJump(b *segment.IntactBatch) (fault string) {
+// Where gaps are usual, one bit must explain that.
+func (v *scanner) checkJump(b *segment.IntactBatch, usual bool) (fault string) {
 	jump := b.Next - v.log.recovery.Load()
 	if followsDamage := v.last == nil && v.found != nil; !followsDamage {
-		if b.First-jump == v.next {
+		if b.First-jump == v.next && (!usual || differsInOneBit(b.First, v.next)) {
 			return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
 		}
 		return ""
