@@ -15,7 +15,10 @@ var errOtherLeader = errors.New("the new leader may have removed the tombstones 
 // would mix the compacted parts of two leaders, and then returns ErrSuperseded; see
 // storage/first_copy.go. That log lacks committed records, so no election counts on it.
 func (r *Replica) guardFirstCopyLocked(now time.Time, log *storage.Log, p Position, f Fetched, v *record.Validated) (err error) {
-	if err := log.KeepEarlierCopy(f.Border.Lost); err != nil {
+	switch err := log.KeepEarlierCopy(f.Border.Lost); {
+	case errors.Is(err, storage.ErrFull):
+		return err
+	case err != nil:
 		return r.logErrorLocked(err)
 	}
 	beginAgain := false

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // EarlierCopyInfix stands in the names of those segments, before the end offset of their attempt.
@@ -95,7 +96,10 @@ func (l *Log) KeepEarlierCopy(lost border.Span) error {
 	if err == nil && slices.ContainsFunc(earlier, func(s earlierSegment) bool { return lost.First < s.attemptEnd }) {
 		err = l.keepForGoodLocked(earlier)
 	}
-	if err != nil {
+	switch {
+	case vfs.NoSpace(err):
+		return fmt.Errorf("%w: %w", errFull, err)
+	case err != nil:
 		return l.fail(err)
 	}
 	return nil
