@@ -101,9 +101,12 @@ func (n *Node) readKnownTopics(context.Context) error {
 		clean, _ := d.Clean()
 		return !clean
 	}
-	if slices.ContainsFunc(storageDirs(n.dirs.forPartitions()), crashed) {
-		n.broker.known = logdirs.KnownTopics{}
-		_, _ = raftloop.Stored{FS: n.dirs.fs, LogDir: n.static.MetadataLogDir}.Skim(n.broker.known.Note) // the next step reports damage
+	if !slices.ContainsFunc(storageDirs(n.dirs.forPartitions()), crashed) {
+		return nil
+	}
+	known, stored := logdirs.KnownTopics{}, raftloop.Stored{FS: n.dirs.fs, LogDir: n.static.MetadataLogDir}
+	if _, err := stored.Skim(known.Note); err == nil { // the next step reports damage
+		n.broker.known = known
 	}
 	return nil
 }
@@ -126,7 +129,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}); err != nil {
 		return loadError(err)
 	}
-	if err := b.known.RestoreIDs(storageDirs(n.dirs.forPartitions())); err != nil {
+	if err := b.known.RestoreIDs(storageDirs(n.dirs.forPartitions()), n.log.Warn); err != nil {
 		n.log.Error("could not write partition.metadata", "error", err)
 	}
 	b.known = nil

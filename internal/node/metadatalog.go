@@ -28,6 +28,8 @@ type metadataLog struct {
 	peers *peers
 	files raftloop.Stored
 	rules metalog.Start
+
+	wasDamaged bool // open has set the log aside
 }
 
 func newMetadataLog(dirs *logDirs, peers *peers) *metadataLog {

@@ -40,9 +40,13 @@ func (n *Node) openQuorum(ctx context.Context) error {
 		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})
 	var err error
-	if n.quorum, err = newMetadataLog(n.dirs, n.peers).open(ctx, n.opts.rewind); err != nil {
+	stored := newMetadataLog(n.dirs, n.peers)
+	if n.quorum, err = stored.open(ctx, n.opts.rewind); err != nil {
 		n.peers.close()
 		return err
+	}
+	if stored.wasDamaged && n.broker != nil {
+		n.broker.known = nil // the damage may have hidden newer topics
 	}
 	id, _ := n.quorum.LatestSnapshot()
 	n.ownEnd = id.Offset
@@ -54,6 +58,7 @@ func (m *metadataLog) open(ctx context.Context, rewind *raftloop.Rewind) (*raftl
 	if !m.mayFetchAgain(ctx, err) {
 		return quorum, err
 	}
+	m.wasDamaged = true
 	aside, failed := m.files.SetAside(m.static.IsController, randomBytes())
 	if aside != "" {
 		m.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", err, "damagedLogIn", aside)

@@ -657,7 +657,7 @@ func (b *broker) recover() error {
 		}
 		maps.Copy(refused, more)
 	}
-	if err := b.known.RestoreIDs(b.found.Dirs); err != nil {
+	if err := b.known.RestoreIDs(b.found.Dirs, func(string, ...any) {}); err != nil {
 		return err
 	}
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag

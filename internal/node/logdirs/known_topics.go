@@ -31,11 +31,12 @@ func (k KnownTopics) Note(value []byte) {
 
 // RestoreIDs gives a topic id to each open log that was never synced, and has lost it. An error
 // takes the log's directory offline.
-func (k KnownTopics) RestoreIDs(dirs []*storage.Dir) (err error) {
+func (k KnownTopics) RestoreIDs(dirs []*storage.Dir, warn func(msg string, args ...any)) (err error) {
 	for _, d := range dirs {
 		for _, l := range d.Logs() {
 			id, known := k[l.Partition().Topic]
 			if known && l.TopicID().IsZero() && l.RecoveryPoint() == 0 && l.Size() > 0 {
+				warn("partition.metadata is lost; taking the id that the topic had before this start", "partition", l.Partition(), "topicId", id)
 				err = errors.Join(err, l.SetTopicID(id))
 			}
 		}
