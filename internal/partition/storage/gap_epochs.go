@@ -18,8 +18,7 @@ import (
 // maxGapEpochs limits the epochs for one response. It is a guess.
 const maxGapEpochs = 1000
 
-// GapEpochs returns the leader epochs that begin from an offset on, and may do so within a gap. The
-// caller must not modify them.
+// GapEpochs returns the leader epochs that begin from an offset on, and may do so within a gap.
 func (l *Log) GapEpochs(from kafka.Offset) []logfile.EpochStart {
 	b := l.Border()
 	end := max(b.Limit(), b.LastGapEnd())

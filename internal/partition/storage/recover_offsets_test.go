@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -119,6 +120,33 @@ func TestRecoveryPointInCopiedGap(t *testing.T) {
 	must(t, err)
 	if l.EndOffset() != 11 || l.Damage() != nil {
 		t.Errorf("the log ends at %d, with the damage %v", l.EndOffset(), l.Damage())
+	}
+}
+
+// The newest segment is gone, and the one before it is damaged. The damage must not stand for the
+// lost offsets too, because a later scan may take those for a cleaner's gap.
+func TestDamageHidesNoLostSegment(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	d, l := faultLog(t, fsys, c)
+	for range 3 {
+		copyAt(t, l, l.EndOffset(), 1, 2)
+	}
+	_, err := l.Seal(time.UnixMilli(0))
+	must(t, err)
+	copyAt(t, l, 6, 1, 2)
+	must(t, errors.Join(l.Flush(8), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
+	newest, _ := filesOf(t, l, func(name string) bool { return strings.HasPrefix(name, logfile.SegmentName(6, "")) })
+	for _, name := range newest {
+		must(t, fsys.Remove(l.path+"/"+name))
+	}
+	edit(t, fsys, firstSegment, func(b []byte) []byte {
+		b[len(b)/2+30] ^= 1
+		return b
+	})
+	_, l, err = startLogs(fsys, c)
+	must(t, err)
+	if l.EndOffset() != 6 || l.Health().MissingEnd() != 8 {
+		t.Errorf("the log ends at %d, and misses the end %d", l.EndOffset(), l.Health().MissingEnd())
 	}
 }
 

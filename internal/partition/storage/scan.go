@@ -100,6 +100,12 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
+	for _, e := range l.stored {
+		// It was closed there, so its damage can't have the offsets of lost later segments.
+		if !v.sealed && e.Base == s.Base && e.Size == s.Size() {
+			v.known = min(v.known, e.End)
+		}
+	}
 	err := v.read(false, func(int) error { return nil })
 	for _, d := range v.doubts {
 		if d.LastOffset < l.recoveryPoint { // above it, the history may just be behind
