@@ -132,11 +132,11 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	b.completeReassignment()
 	b.eligible()
 	leader, unclean := b.elect()
-	if leader != kafka.NoBroker && b.lost != nil {
-		b.elrNext = slices.DeleteFunc(slices.Clone(b.elrNext), b.lost)
-	}
 	if leader != b.now.Leader {
 		b.setLeader(r, leader, unclean)
+	}
+	if leader != kafka.NoBroker && b.lost != nil {
+		b.elrNext = slices.DeleteFunc(slices.Clone(b.elrNext), b.lost)
 	}
 	b.setELR(r, leader)
 	b.setISR(r)

@@ -255,6 +255,25 @@ func TestFailoverBetweenRankedReplicas(t *testing.T) {
 	}
 }
 
+// The last member of the ISR finds that it lacks records, which leaves it in the ELR.
+func TestRankedMemberOfELRJoinsISR(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2, 3)
+	k.create("t", -1, -1, []int32{1, 2, 3})
+	k.gone(3)
+	k.gone(2)
+	k.reportDir(1, extension.IncompleteDir(10))
+	if p := k.partition("t", 0); p.Leader != kafka.NoBroker || !slices.Equal(p.ELR, []kafka.BrokerID{1}) {
+		t.Fatalf("before the wait has ended: %+v", p)
+	}
+	k.reportDir(1, extension.RankedDir)
+	k.apply(k.c.Tick(k.now))
+	if p := k.partition("t", 0); p.Leader != 1 || !slices.Equal(p.ISR, []kafka.BrokerID{1}) {
+		t.Errorf("after the wait: %+v", p)
+	}
+}
+
 // The election leaves the ISR as it is, but the new leader may have lost markers.
 func TestIncompleteMemberOfISRNeedsTxnRepair(t *testing.T) {
 	k := newCluster(t, bootstrap(33))
