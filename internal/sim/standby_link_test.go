@@ -124,12 +124,19 @@ func (s *side) follow(source *side) {
 	})
 }
 
-// takeOver orders a switch until the cluster is the primary.
+// takeOver orders a switch until the cluster is the primary. It forces each one, although the
+// standby may be too far behind. One that times out makes the first copy of a compacted topic begin
+// again, so that copy gets time before the next order.
 func (s *side) takeOver() {
+	wasSwitching := false
 	s.await("the switch", func() string {
 		if s.state.Role == pair.Primary {
 			return ""
 		}
+		if givenUp := wasSwitching && s.state.Switch == 0; givenUp {
+			s.sleep(20 * time.Second)
+		}
+		wasSwitching = s.state.Switch != 0
 		refusal := s.order(standby.Order{Verb: standby.Switch, Force: true})
 		return fmt.Sprintf("%s; %+v", refusal, s.state)
 	})
