@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
@@ -25,7 +26,8 @@ type bereaved struct {
 	cl    *kgo.Client
 }
 
-func newBereaved(t *testing.T) *bereaved {
+// newBereaved gives the same nodes an empty partition of each of the other topics.
+func newBereaved(t *testing.T, others ...string) *bereaved {
 	b := &bereaved{t: t, cs: formatCluster(t, 5, "log.cleanup.policy=compact")}
 	b.nodes = startAll(t, b.cs)
 	t.Cleanup(func() {
@@ -36,6 +38,12 @@ func newBereaved(t *testing.T) *bereaved {
 	})
 	b.cl = client(t, b.nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
 	createOn(t, b.cl, 1, 2)
+	for _, name := range others {
+		ask[*kmsg.CreateTopicsResponse](t, b.cl, &kmsg.CreateTopicsRequest{TimeoutMillis: 10000, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}},
+		}}})
+	}
 	settle(t, b.nodes...)
 	for i, at := range []time.Time{time.Now().AddDate(0, -1, 0), time.Now()} { // segment.ms apart
 		b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{byte(i)}, Value: []byte{}, Timestamp: at}).FirstErr())
@@ -118,6 +126,33 @@ func TestIncompleteLeaderWaits(t *testing.T) {
 		stop(b.t, start(b.t, b.cs[0]))
 		b.must(os.RemoveAll(b.dir(0)))
 	})
+}
+
+// TestIntactReplicaStaysEligible expects a clean election for the other partition of a broker that
+// has lost records of one.
+func TestIntactReplicaStaysEligible(t *testing.T) {
+	t.Parallel()
+	f := func(name string, lose func(*bereaved)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBereaved(t, "intact")
+			lose(b)
+			b.nodes[0] = start(t, b.cs[0])
+			partition := func(topic string) metadata.Partition {
+				p, _ := b.nodes[0].Image().Topic(topic).Partition(0)
+				return p
+			}
+			wait.Until(t, "a leader", func() bool { return partition("intact").Leader == 1 })
+			if p := partition("intact"); p.CleanSince != 0 {
+				t.Errorf("the election was unclean: %+v", p)
+			}
+			if p := partition("t"); p.Leader >= 0 || len(p.ELR) > 0 {
+				t.Errorf("the replica that has lost records is still eligible: %+v", p)
+			}
+		})
+	}
+	f("newest segment", func(b *bereaved) { b.remove(1) })
+	f("directory", func(b *bereaved) { b.must(os.RemoveAll(b.dir(0))) })
 }
 
 // TestIncompleteLeaderElectedUncleanly takes the way out that doctor names. The follower returns

@@ -26,7 +26,7 @@ func (n *Node) createUplink(context.Context) error {
 	n.broker.found = logdirs.Start{All: n.dirs.all(), Dirs: dirs, Short: storageloop.ShortLogs(dirs)}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.dirs.identity.clusterID, n.incarnation
-	req.PreviousBrokerEpoch = int64(n.broker.found.PreviousEpoch())
+	n.broker.found.DescribeStop(req)
 	if rack := c.BrokerRack(); rack != "" {
 		req.Rack = &rack
 	}

@@ -164,9 +164,9 @@ func newBroker(n *raftNode) (*broker, error) {
 }
 
 func (b *broker) register() {
-	b.n.hadShortLog = len(b.found.Short) > 0
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), b.n.c.id(), b.incarnation, int64(b.found.PreviousEpoch())
+	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.n.id), b.n.c.id(), b.incarnation
+	b.found.DescribeStop(req)
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: b.n.endpoint().Host, Port: 9092}}
 	support := func(name string, lo, hi int16) {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: name, MinSupportedVersion: lo, MaxSupportedVersion: hi})

@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -111,7 +110,6 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	k.checkRegistrations(b)
 	k.whole()
 	k.noteLastResorts(old)
-	k.noteDoubtedCopies(old)
 	if k.watch != nil {
 		k.watch(old)
 	}
@@ -161,27 +159,6 @@ func (k *partitionCheck) noteLastResorts(old *metadata.Image) {
 			awaited := was.Leader == kafka.NoBroker && len(was.ISR)+len(was.ELR) == 0 && slices.Contains(was.LastKnownELR, failed)
 			if dropped && awaited && k.c.stateOf(t.Name, id).Leader != kafka.NoBroker && slices.ContainsFunc(was.Replicas, absent) {
 				k.c.w.waive(noEligibleCopy, end, lossInvariants...)
-			}
-		}
-	}
-}
-
-// noteDoubtedCopies finds the unclean elections of a last leader that has lost its unsynced end,
-// while a broker is fenced whose clean stop didn't count, because one of its logs is short.
-func (k *partitionCheck) noteDoubtedCopies(old *metadata.Image) {
-	doubted := func(id kafka.BrokerID) bool {
-		b := old.Broker(id)
-		return b != nil && b.Fenced && k.c.node(id).hadShortLog
-	}
-	for t := range old.Topics() {
-		for id, was := range t.Partitions() {
-			if awaited := was.Leader == kafka.NoBroker && len(was.ISR)+len(was.ELR) == 0; !awaited || !slices.ContainsFunc(was.Replicas, doubted) {
-				continue
-			}
-			n := k.c.node(k.c.stateOf(t.Name, id).Leader)
-			if n != nil && n.lostEnds && slices.Contains(was.LastKnownELR, n.id) && n.logIn(t.Name, id) != nil {
-				l := n.logIn(t.Name, id)
-				k.c.w.waive(eligibleCopyDoubted, offsetRange{l.Partition(), l.EndOffset(), math.MaxInt64}, lossInvariants...)
 			}
 		}
 	}

@@ -9,12 +9,11 @@ import "slices"
 type Excuse string
 
 const (
-	bothCopiesTaken     Excuse = "a failed disk and a lost file have taken both copies of a committed record"
-	noEligibleCopy      Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
-	eligibleCopyDoubted Excuse = "a short log has cost a broker its eligibility, and it was away when the last leader returned"
-	onlyCopyCancelled   Excuse = "a cancelled reassignment has removed the only copy of a committed record"
-	committedNowhere    Excuse = "the high watermark has passed records whose only copy is damaged"
-	movedWithinGap      Excuse = "a batch has moved within a gap, before its segment had a digest"
+	bothCopiesTaken   Excuse = "a failed disk and a lost file have taken both copies of a committed record"
+	noEligibleCopy    Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
+	onlyCopyCancelled Excuse = "a cancelled reassignment has removed the only copy of a committed record"
+	committedNowhere  Excuse = "the high watermark has passed records whose only copy is damaged"
+	movedWithinGap    Excuse = "a batch has moved within a gap, before its segment had a digest"
 
 	wrongOffsetRead Excuse = "a reader has got a flipped offset that nothing had found yet"
 
@@ -58,12 +57,11 @@ var excuseTerms = map[Excuse]struct {
 	cost  cost
 	limit int
 }{
-	bothCopiesTaken:     {recordsHarmed, 10},
-	noEligibleCopy:      {recordsHarmed, 10},
-	eligibleCopyDoubted: {recordsHarmed, 10},
-	onlyCopyCancelled:   {recordsHarmed, 10},
-	committedNowhere:    {recordsHarmed, 30},
-	movedWithinGap:      {recordsHarmed, 30},
+	bothCopiesTaken:   {recordsHarmed, 10},
+	noEligibleCopy:    {recordsHarmed, 10},
+	onlyCopyCancelled: {recordsHarmed, 10},
+	committedNowhere:  {recordsHarmed, 30},
+	movedWithinGap:    {recordsHarmed, 30},
 
 	wrongOffsetRead: {misread, 1000},
 

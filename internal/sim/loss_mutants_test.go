@@ -44,8 +44,8 @@ func lossMutants() []smallMutant {
 		{"RefetchOnlyOldSample", "a later batch proves a common history too", mutant.Edit{refetch, `if !errors.As(err, &gone) {`, `if true {`}, m["DamagedBeforeOthersBegin"]},
 		{"KeepBootstrapFile", "a controller that has set its log aside doesn't look newly formatted", mutant.Edit{"quorum/raftloop/stored.go", `if controller {`, `if false {`}, m["Damaged"]},
 
-		{"ShortLogIsClean", "a broker with a short log registers as after a crash", mutant.Edit{trust, `len(s.Short) > 0 ||`, ``}, short},
-		{"MissingLogIsClean", "a broker that lacks a log registers as after a crash", mutant.Edit{trust, `|| storage.LacksLogs(s.Dirs)`, ``}, losing("plain/stopped/every", eligible)},
+		{"ShortLogIsClean", "a short log registers as after a crash", mutant.Edit{trust, `maps.Keys(s.Short))`, `maps.Keys(s.Short))[:len(lost)]`}, short},
+		{"MissingLogIsClean", "a vanished log registers as after a crash", mutant.Edit{trust, `storage.VanishedLogs(s.Dirs)`, `storage.VanishedLogs(nil)`}, losing("plain/stopped/every", eligible)},
 		{"TrustShortLog", "a short log is recovered", mutant.Edit{trust, `d.RequireRecovery(tp)`, `_ = d`}, short},
 		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || disagrees {`, `if _ = disagrees; !clean && i > 0 {`}, restarted},
 		{"HideFailedDirectory", "the controller hears of a failed directory", mutant.Edit{trust, `report(d.ID)`, ``}, revived},

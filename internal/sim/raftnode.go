@@ -44,8 +44,6 @@ type raftNode struct {
 	slow    slowness
 	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
 	lostEnds bool
-	// hadShortLog is set if a damaged end made its last registration look like one after a crash.
-	hadShortLog bool
 	// damaged has the logs that the simulator has damaged.
 	damaged map[kafka.TopicPartition]harm
 	// cutOpenFile is set if a segment was cut while the present process ran.

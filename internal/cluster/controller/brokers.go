@@ -93,11 +93,11 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		r.Fenced, r.InControlledShutdown, r.BrokerEpoch = old.Fenced, old.ShuttingDown, int64(old.Epoch)
 		records = c.directoriesRevived(records, old, dirs)
 	} else {
-		stored := int64(-2)
-		if old != nil {
-			stored = int64(old.Epoch)
+		if epoch, except := cleanStop(req); old != nil && epoch == old.Epoch && !c.mayLackUnreported(old, dirs) {
+			records = c.afterCleanStop(records, id, dirs, except)
+		} else {
+			records = c.afterCrash(records, id, dirs)
 		}
-		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored && !c.mayLackUnreported(old, dirs))
 		r.BrokerEpoch = c.next
 	}
 	records = c.beforeNewRack(records, id, req.Rack)
@@ -386,24 +386,6 @@ func (c *Controller) controlledShutdown(records []Record, b *metadata.Broker) []
 		records = append(records, c.version(r))
 	}
 	return c.updateLeaders(records, leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}, inISR(b.ID))
-}
-
-// brokerShutdown updates the partitions of a broker that returns as a new process. After an unclean
-// shutdown, its log may lack acknowledged records, so it is no longer an eligible leader (KIP-966).
-// After a clean one, the same applies to the replicas that it will replace because their directory
-// is not in dirs.
-func (c *Controller) brokerShutdown(records []Record, id kafka.BrokerID, dirs []kafka.DirectoryID, clean bool) []Record {
-	if !c.Image().ELREnabled() || clean {
-		b := &metadata.Broker{ID: id, LogDirs: dirs}
-		u := leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker, restarts: true, returning: b}
-		return c.updateLeaders(records, u, func(p *metadata.Partition) bool {
-			leavesELR := p.Leader != kafka.NoBroker && slices.Contains(p.ELR, id) && lacksDirectory(b, p)
-			return p.InISR(id) || leavesELR
-		})
-	}
-	u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: id, restarts: true}
-	records = c.updateLeaders(records, u, inISR(id))
-	return c.updateLeaders(records, u, inELR(id))
 }
 
 // UnregisterBroker handles API 64, version 0.

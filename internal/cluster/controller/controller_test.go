@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -326,6 +327,24 @@ func TestUncleanRestartOfTheOnlyReplica(t *testing.T) {
 		t.Errorf("%s", k.state("a", 0))
 	}
 	k.checkReplay()
+}
+
+func TestCleanStopWithExceptions(t *testing.T) {
+	f := func(name string, epochsAgo int64, wantIntact string) {
+		t.Run(name, func(t *testing.T) {
+			k := newCluster(t, bootstrap(33))
+			k.run(1)
+			k.create("a", 2, 1)
+			stop := extension.CleanStop{Epoch: kafka.BrokerEpoch(k.epoch(1) - epochsAgo), Except: map[string][]int32{"a": {1, 7}, "deleted": {0}}}
+			k.gone(1)
+			k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) { extension.CleanStopExcept.SetJSON(&q.UnknownTags, stop) })
+			k.expect("a", 0, wantIntact)
+			k.expect("a", 1, "leader=-1 epoch=1 replicas=[1] isr=[] last=[1]")
+			k.checkInvariants(t)
+		})
+	}
+	f("the last stop", 0, "leader=-1 epoch=1 replicas=[1] isr=[] elr=[1] last=[1]")
+	f("an earlier stop", 1, "leader=-1 epoch=1 replicas=[1] isr=[] last=[1]")
 }
 
 // TestFencing verifies that brokers that have stopped sending heartbeats are fenced one at a time,

@@ -22,6 +22,7 @@ var (
 	MissedBrokers   = field("BrokerHeartbeat", 18519)
 	DiskHealth      = field("BrokerHeartbeat", 18520)
 	LogEnds         = field("BrokerHeartbeat", 18521)
+	CleanStopExcept = field("BrokerRegistration", 18519)
 	MigrationStatus = field("DescribeCluster", 18519)
 	ISRChanges      = field("DescribeCluster", 18650)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)

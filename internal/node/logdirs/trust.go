@@ -2,9 +2,13 @@ package logdirs
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -20,9 +24,30 @@ type Start struct {
 	Short map[kafka.TopicPartition]bool // see storageloop.ShortLogs
 }
 
-// PreviousEpoch returns the broker epoch of the last shutdown, if that was clean and no records
-// have vanished since. The controller then keeps the replicas as eligible leaders.
-func (s *Start) PreviousEpoch() kafka.BrokerEpoch {
+// DescribeStop says in a registration whether the last shutdown was clean, and which logs have lost
+// records since. The controller keeps the other replicas as eligible leaders.
+func (s *Start) DescribeStop(req *kmsg.BrokerRegistrationRequest) {
+	epoch := s.cleanEpoch()
+	req.PreviousBrokerEpoch = int64(epoch)
+	if epoch == Unclean {
+		return
+	}
+	lost := storage.VanishedLogs(s.Dirs)
+	lost = slices.AppendSeq(lost, maps.Keys(s.Short))
+	if len(lost) == 0 {
+		return
+	}
+	slices.SortFunc(lost, kafka.TopicPartition.Compare)
+	stop := extension.CleanStop{Epoch: epoch, Except: map[string][]int32{}}
+	for _, tp := range lost {
+		stop.Except[tp.Topic] = append(stop.Except[tp.Topic], tp.Partition)
+	}
+	req.PreviousBrokerEpoch = int64(Unclean)
+	extension.CleanStopExcept.SetJSON(&req.UnknownTags, stop)
+}
+
+// cleanEpoch returns the broker epoch of the last shutdown, if that was clean in all directories.
+func (s *Start) cleanEpoch() kafka.BrokerEpoch {
 	previous := Unclean
 	for i, d := range s.All {
 		clean, epoch := d.Clean()
@@ -32,10 +57,7 @@ func (s *Start) PreviousEpoch() kafka.BrokerEpoch {
 		}
 		previous = epoch
 	}
-	if previous < 0 || len(s.Short) > 0 || storage.LacksLogs(s.Dirs) {
-		return Unclean
-	}
-	return previous
+	return max(previous, Unclean)
 }
 
 // RecoverShortLogs lets the short logs be recovered, so that they count as incomplete. Call it
@@ -53,7 +75,7 @@ func (s *Start) RecoverShortLogs(image *metadata.Image, id kafka.BrokerID, warn 
 				d.RequireRecovery(tp)
 			}
 		}
-		warn("the end of a log is missing or damaged, so this broker has registered as after a crash", args...)
+		warn("the end of a log is missing or damaged, so its replica has registered as after a crash", args...)
 	}
 }
 

@@ -3,6 +3,7 @@ package storage
 // This file finds the partitions that a checkpoint lists, but that have no directory.
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -43,9 +44,9 @@ func (d *Dir) stateOf(p kafka.TopicPartition) (open, refused bool) {
 	return d.logs[p] != nil || d.futures[p] != nil, d.refused[p] != nil
 }
 
-// LacksLogs reports whether a partition with synced records in one of these directories now has a
-// log in none of them. Call it before the logs are opened.
-func LacksLogs(dirs []*Dir) bool {
+// VanishedLogs returns the partitions with synced records in one of these directories that now have
+// a log in none of them, in any order. Call it before the logs are opened.
+func VanishedLogs(dirs []*Dir) (vanished []kafka.TopicPartition) {
 	present := map[kafka.TopicPartition]bool{}
 	for _, d := range dirs {
 		listed, _ := d.Partitions() // loading the logs reports the error
@@ -55,9 +56,11 @@ func LacksLogs(dirs []*Dir) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(dirs, func(d *Dir) bool {
-		return len(d.checkpoints.missing(func(p kafka.TopicPartition) bool { return present[p] })) > 0
-	})
+	for _, d := range dirs {
+		missing := d.checkpoints.missing(func(p kafka.TopicPartition) bool { return present[p] })
+		vanished = slices.AppendSeq(vanished, maps.Keys(missing))
+	}
+	return vanished
 }
 
 // Missing returns what Loaded has found.
