@@ -67,16 +67,15 @@ type Dir struct {
 	// changes since then. All are nil before the first call.
 	sorted, added, removed []*Log
 	// futures contains the logs of replicas moving into this directory.
-	futures    map[kafka.TopicPartition]*Log
-	metadata   *Log                           // see OpenLog
-	listed     []logfile.PartitionDir         // see Partitions
-	refused    map[kafka.TopicPartition]error // errors of logs that couldn't be opened
-	corruption error                          // see Corruption
-	notes      []Note                         // see TakeNotes
-	err        error
-	onFail     func() // see NotifyFailure
-	closed     bool
-	begun      bool // Begin was called
+	futures  map[kafka.TopicPartition]*Log
+	metadata *Log                           // see OpenLog
+	listed   []logfile.PartitionDir         // see Partitions
+	refused  map[kafka.TopicPartition]error // errors of logs that couldn't be opened
+	notes    []Note                         // see TakeNotes
+	err      error
+	onFail   func() // see NotifyFailure
+	closed   bool
+	begun    bool // Begin was called
 
 	settings Settings
 
@@ -391,32 +390,15 @@ func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 func (d *Dir) RecoveredBytes() int64 { return d.recovered.Load() }
 
 // Corruption returns the reason why the directory must not get a clean-shutdown mark although it is
-// still online: a log couldn't be opened or contains a corrupt batch. With the mark, the next start
-// would trust the files. It returns nil if there is no such reason.
+// still online: a log was refused, and may still need recovery. It returns nil if there is none.
 func (d *Dir) Corruption() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.corruption != nil || len(d.refused) == 0 {
-		return d.corruption
+	if len(d.refused) == 0 {
+		return nil
 	}
 	first := slices.MinFunc(slices.Collect(maps.Keys(d.refused)), comparePartitions)
 	return d.refused[first]
-}
-
-// reportCorruption records the first corruption found by a read, for Corruption, and suspects its
-// segment.
-func (l *Log) reportCorruption(err error) {
-	var c *logfile.CorruptError
-	if !errors.As(err, &c) || c.Known {
-		return
-	}
-	l.Health().suspectFile(err)
-	d := l.dir
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.corruption == nil {
-		d.corruption = err
-	}
 }
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {

@@ -182,13 +182,14 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 	if err := l.Err(); err != nil {
 		t.Fatalf("the log failed as a whole: %v", err)
 	}
-	// After a clean shutdown, the next start would no longer verify the batch.
-	if err := d.Close(1); err != nil {
-		t.Fatal(err)
-	}
+	// Reads verify nothing after a clean shutdown, so the next start must remember the segment.
+	must(t, d.repairQueue.SaveScrub(nil), d.Close(1))
 	d = newDir(t, fsys)
-	if d.clean {
-		t.Error("clean-shutdown mark although a batch is known to be corrupt")
+	l, _, err = d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
+	must(t, err)
+	d.repairQueue.CheckKnownDamage()
+	if !d.clean || len(l.Damage()) != 1 {
+		t.Errorf("clean %v, with the damage %v", d.clean, l.Damage())
 	}
 }
 

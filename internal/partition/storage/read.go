@@ -154,7 +154,7 @@ func (l *Log) readCurrent(by disk.Reader, offset kafka.Offset, maxBytes int, min
 		}
 		if err != nil && err != ErrRemote {
 			err = l.Health().noteRemoved(err)
-			l.reportCorruption(err)
+			l.Health().suspectFile(err)
 			err = l.readFailed(err)
 		}
 		return s, err

@@ -148,15 +148,3 @@ func (t *RepairQueue) Refuse(l *Log, why error) {
 	defer d.mu.Unlock()
 	d.refused[l.partition] = why
 }
-
-// clearCorruption withdraws the Corruption that a read of l has caused, once no damage of l is
-// left.
-func (t *RepairQueue) clearCorruption(l *Log) {
-	d := t.dir
-	dir := l.Path() + "/"
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if c, ok := errors.AsType[*logfile.CorruptError](d.corruption); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
-		d.corruption = nil
-	}
-}

@@ -126,7 +126,6 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, wi
 	l.checkedTxns.mu.Lock()
 	l.checkedTxns.ranges = nil
 	l.checkedTxns.mu.Unlock()
-	l.dir.repairQueue.clearCorruption(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range old {

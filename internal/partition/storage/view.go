@@ -64,7 +64,7 @@ func (v *view) sealedFrom(from kafka.Offset) []*segment.Segment {
 }
 
 // segmentOwner is the log as its segments see it. It is an adapter without state. It needs the log
-// itself, because the directory lists suspects and corruption by log.
+// itself, because the directory lists suspects by log.
 type segmentOwner struct{ l *Log }
 
 func (l *Log) owner() segment.Owner { return segmentOwner{l} }
@@ -77,7 +77,7 @@ func (o segmentOwner) Active() *segment.Segment   { return o.l.view.Load().activ
 func (o segmentOwner) Truncations() uint64        { return o.l.generation.Load() }
 func (o segmentOwner) NamesChanged()              { o.l.namesDirty.Store(true) }
 func (o segmentOwner) Suspect(base kafka.Offset)  { o.l.dir.repairQueue.add(o.l, base) }
-func (o segmentOwner) ReportCorruption(err error) { o.l.reportCorruption(err) }
+func (o segmentOwner) ReportCorruption(err error) { o.l.Health().suspectFile(err) }
 
 func (o segmentOwner) Files() disk.DirFiles {
 	files := disk.DirFiles{Cache: o.l.files.Cache}
