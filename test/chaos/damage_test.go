@@ -36,6 +36,7 @@ type damage struct {
 	killed bool // the node was killed before the damage, rather than stopped
 	do     func(t *testing.T, one, two string)
 	is     int
+	opens  bool   // its log does, although the partition is offline
 	says   string // a pattern that the output must match
 	// fix is optional. It resolves the cause of a refused start, after which all records must be
 	// served.
@@ -225,7 +226,7 @@ var damages = []damage{
 	{name: "a time index is garbage", do: on("{ONE}/t-0/00000000000000000000.timeindex", garbage), is: served, says: `Loaded`},
 	{name: "the newest producer snapshot is garbage", do: on("{ONE}/t-0/*.snapshot", garbage), is: served, says: `t-0/.*\.snapshot is corrupt`},
 	{name: "the newest producer snapshot is missing", do: on("{ONE}/t-0/*.snapshot", gone), is: served, says: `Loaded`},
-	{name: "a bit of a synced batch, after a kill", killed: true, do: on("{ONE}/t-0/*.log", flip(0.1)), is: offline, says: `found damaged records partition=t-0 offsets=\d+-\d+ file=\S+\.log position=\d+`},
+	{name: "a bit of a synced batch, after a kill", killed: true, do: on("{ONE}/t-0/*.log", flip(0.1)), is: offline, opens: true, says: `found damaged records partition=t-0 offsets=\d+-\d+ file=\S+\.log position=\d+`},
 	{name: "the end of the newest segment is missing, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return b[:len(b)-7] }), is: fewer, says: `truncating log .*t-0/.*\.log is corrupt at byte`},
 	{name: "garbage after the newest segment, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return append(b, garbage(nil)...) }), is: served, says: `truncating log `},
 	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN no replica has these missing records; readers skip them partition=t-0 offsets=52-103`},
@@ -340,7 +341,7 @@ func TestDamage(t *testing.T) {
 			}
 			// A directory with a partition that could not be opened should not be marked as cleanly
 			// shut down.
-			if _, err := os.Stat(one + "/.kafka_cleanshutdown"); (err == nil) != (d.is != offline) {
+			if _, err := os.Stat(one + "/.kafka_cleanshutdown"); (err == nil) != (d.is != offline || d.opens) {
 				t.Errorf("a mark of a clean shutdown is there: %v", err == nil)
 			}
 		})

@@ -112,6 +112,25 @@ func TestCleanStopHidesNoCrash(t *testing.T) {
 	}
 }
 
+// The topic is deleted while a broker is down that has stopped with known damage.
+func TestKeptLogWithKnownDamageIsNotIntact(t *testing.T) {
+	m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
+	m.must(errors.Join(m.open(), m.writes(20)))
+	l := m.dirs[0].Logs()[0]
+	l.Health().Suspect(0)
+	m.must(l.Dir().RepairQueue().SaveScrub(nil))
+	for _, d := range m.dirs {
+		m.must(d.Close(5))
+	}
+	const bitInFirstBatch = 65 * 8
+	m.must(m.fsys.FlipBit(l.Path()+"/"+logfile.SegmentName(0, logfile.LogSuffix), bitInFirstBatch))
+	m.replay(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
+	m.must(m.open())
+	if c := m.set.Kept(kept.Query{}).Topics[0].Copies[0]; c.Intact {
+		t.Errorf("the copy is %+v", c)
+	}
+}
+
 // The source is lost before it has led, and an unclean election takes another copy. If that has all
 // of the source's records, it leaves a live transaction to its coordinator, as the source would.
 func TestOtherFirstLeaderEndsTransactions(t *testing.T) {

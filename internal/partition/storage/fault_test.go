@@ -187,9 +187,10 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 	d = newDir(t, fsys)
 	l, _, err = d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
 	must(t, err)
-	d.repairQueue.CheckKnownDamage()
-	if !d.clean || len(l.Damage()) != 1 {
-		t.Errorf("clean %v, with the damage %v", d.clean, l.Damage())
+	_, err = d.repairQueue.LoadScrub()
+	must(t, err)
+	if _, err := l.Read(2, 1<<20, true, 40); !d.clean || !errors.As(err, new(*logfile.CorruptError)) {
+		t.Errorf("clean %v, and the read of the bad batch returns %v", d.clean, err)
 	}
 }
 

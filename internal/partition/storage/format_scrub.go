@@ -87,8 +87,8 @@ type scrubFile struct {
 	stored   []byte
 }
 
-// LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects.
-// After an error, the check begins again.
+// LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects,
+// and their readers verify them. After an error, the check begins again.
 func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 	d := t.dir
 	t.scrub.mu.Lock()
@@ -105,6 +105,9 @@ func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 	}
 	for _, p := range s.Damaged {
 		if l := d.Log(p.Partition); l != nil {
+			v := l.view.Load()
+			damaged := v.segments[v.floor(p.Offset)]
+			damaged.VerifyBelow(damaged.Size())
 			l.Health().Suspect(p.Offset)
 		}
 	}

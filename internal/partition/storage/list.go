@@ -22,7 +22,7 @@ import (
 //   - Retention writes the list before it removes files.
 //   - A swap first lists both of its outcomes.
 //   - A truncation writes the list before the log grows again. Until then, it has only removed the
-//     newest segments, and a start ignores the entries from the last segment on.
+//     newest segments, and a start misses none from the last segment on.
 //
 // A list, even an empty one, also says that only this code has written the log since. So the leader
 // epoch history begins in the first segment, and no segment after the list ends with a gap.
