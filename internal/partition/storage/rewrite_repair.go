@@ -162,7 +162,9 @@ func (r *Rewrite) Drop(out []*segment.Writer) (err error) {
 	for _, w := range out {
 		w.Close()
 		r.open = slices.DeleteFunc(r.open, func(o *segment.Writer) bool { return o == w })
-		err = cmp.Or(err, l.writableLocked(), r.removeCleanedLocked(w.Segment.Base))
+		if err = cmp.Or(err, l.writableLocked()); err == nil {
+			err = r.removeCleanedLocked(w.Segment.Base)
+		}
 	}
 	return err
 }

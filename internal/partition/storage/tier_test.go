@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"reflect"
 	"runtime"
 	"testing"
 	"time"
@@ -98,6 +99,22 @@ func TestLostFirstLocalSegment(t *testing.T) {
 		write(t, l, 1, 200)
 		must(t, l.Flush(1))
 	})
+}
+
+// Local retention may wait for the store while its directory fails and is revived. The files then
+// belong to another Log.
+func TestClosedLogDeletesNoUploadedSegment(t *testing.T) {
+	c, disk := DefaultConfig(), vfs.NewMem()
+	c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1, LocalBytes: 1000}
+	d, l := faultLog(t, disk, c)
+	write(t, l, 20, 200)
+	l.SetHighWatermark(l.EndOffset())
+	must(t, l.Flush(l.EndOffset()), d.Abandon())
+	before := contents(t, disk, "d/f-0")
+	deleted, err := l.Tier().DeleteUploaded(l.EndOffset(), l.Revision(), time.UnixMilli(1))
+	if after := contents(t, disk, "d/f-0"); err == nil || !reflect.DeepEqual(before, after) {
+		t.Errorf("deleted %v: %v; it has %d files, and had %d", deleted, err, len(after), len(before))
+	}
 }
 
 // A default of the brokers can make a tiered topic compacted. If the cleaner removed a tombstone,

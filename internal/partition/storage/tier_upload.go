@@ -276,8 +276,7 @@ func (t Tier) DeleteUploaded(confirmed kafka.Offset, revision uint64, now time.T
 	}
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	_, err := t.keepProducers(end)
-	if err = cmp.Or(err, l.tier.mark(), l.tier.markLocalStart(end), l.epochs.write(l.fs, l.path, l.EndOffset())); err != nil {
+	if err := t.prepareLocalStart(end, revision); err != nil {
 		return nil, err
 	}
 	old, err := t.detachBelow(end, revision)
@@ -285,6 +284,22 @@ func (t Tier) DeleteUploaded(confirmed kafka.Offset, revision uint64, now time.T
 		return nil, err
 	}
 	return due[max(len(due)-len(old), 0):], l.deleteFiles(old, now)
+}
+
+// prepareLocalStart writes what a start needs once the segments below an offset are gone. It writes
+// nothing if the log has changed or is closed. The caller holds flushing.
+func (t Tier) prepareLocalStart(start kafka.Offset, revision uint64) error {
+	l := t.log
+	l.mu.Lock()
+	err := t.unchangedLocked(revision)
+	l.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if _, err := t.keepProducers(start); err != nil {
+		return err
+	}
+	return cmp.Or(l.tier.mark(), l.tier.markLocalStart(start), l.epochs.write(l.fs, l.path, l.EndOffset()))
 }
 
 // pastLocalRetention returns the closed segments below limit that may go, and where they end. A
