@@ -284,12 +284,25 @@ func (d *partitions) lostLastLeader() (topics []string) {
 	return topics
 }
 
-// recovered reports whether all nodes run, all clients have made progress, and all logs are whole.
+// recovered reports whether all nodes run, all clients have made progress, all logs are whole, and
+// no replica moves. The controller cancels a replacement up to a second after the last repair.
 func (d *partitions) recovered() bool {
 	ailing := func(n *raftNode) bool {
 		return !n.serves() || n.doomed || n.broker.offline != nil || n.state.next != n.role.LogEnd
 	}
-	return !slices.ContainsFunc(d.c.nodes, ailing) && !d.undeleting && d.calmAcks > 0 && d.unserved() == nil && d.unhealed() == nil
+	if slices.ContainsFunc(d.c.nodes, ailing) || d.undeleting || d.calmAcks == 0 {
+		return false
+	}
+	return d.unserved() == nil && d.unhealed() == nil && !d.reassigning()
+}
+
+func (d *partitions) reassigning() bool {
+	for id := range int32(d.cfg.Partitions) {
+		if p, _ := d.partition(id); p.Reassigning() {
+			return true
+		}
+	}
+	return false
 }
 
 // atRest reports whether no replica has an uncommitted record or an open transaction.
