@@ -73,13 +73,15 @@ func (s *Set) syncToKeep(t *topic) {
 func (s *Set) keepFound(d *Dir) {
 	s.releaseDue = true // for the logs that d has kept before
 	clean, epoch := d.Clean()
-	checkKnownDamage := sync.OnceFunc(d.RepairQueue().CheckKnownDamage) // the scrub hasn't begun yet
+	// The scrub hasn't read its checkpoint yet. It will report any error.
+	loadKnownDamage := sync.OnceFunc(func() { _, _ = d.RepairQueue().LoadScrub() })
 	for _, l := range d.Logs() {
 		// Under any other name, it may be an operator's own copy.
 		if t, ok := kept.Get(s.Image(), l.TopicID()); ok && t.Name == l.Partition().Topic {
 			// A later process may have recovered the log after a crash, and then stopped cleanly.
 			clean := clean && epoch >= 0 && epoch <= t.BrokerEpoch
-			checkKnownDamage()
+			loadKnownDamage()
+			l.Health().CheckSuspectsNow()
 			s.keep(d, l, clean)
 		}
 	}

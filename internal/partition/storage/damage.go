@@ -110,24 +110,34 @@ func (h Health) markUntrusted() {
 func (h Health) checkMarked(bases []kafka.Offset) {
 	for _, base := range bases {
 		h.Suspect(base)
-		_, _ = h.CheckSuspects(func(int) error { return nil }) // readers will meet the same error
+		h.CheckSuspectsNow()
 	}
 }
 
-// CheckSuspects scans the suspected segments, and returns their number. See CheckSegment for
-// pace.
+// CheckSuspectsNow is CheckSuspects without a limit. It leaves any error to the readers.
+func (h Health) CheckSuspectsNow() {
+	_, _ = h.CheckSuspects(func(int) error { return nil })
+}
+
+// CheckSuspects scans the suspected segments, and returns their number. A segment stays suspected
+// if its scan is interrupted. See CheckSegment for pace.
 func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	l := h.log
 	suspects := l.dir.repairQueue.suspects(l)
+	var stopped error
+	paceOrStop := func(bytes int) error {
+		stopped = pace(bytes)
+		return stopped
+	}
 	for _, base := range suspects {
 		v := l.view.Load()
 		s := v.segments[v.floor(base)]
 		// The page cache has what the reader saw, and the disk what the next process will see.
-		err := h.check(s, false, pace)
+		err := h.check(s, false, paceOrStop)
 		if err == nil && s.AllDamages() == nil {
-			err = h.check(s, true, pace)
+			err = h.check(s, true, paceOrStop)
 		}
-		if errors.Is(err, ErrChanged) {
+		if stopped != nil || errors.Is(err, ErrChanged) || errors.Is(err, ErrClosed) {
 			return 0, err
 		}
 		l.dir.repairQueue.removeSuspect(l, base)

@@ -854,7 +854,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 	}
 	d.closed = true
 	d.mu.Unlock()
-	errs := []error{closeLogs(d.All())}
+	errs := []error{closeLogs(d.All()), d.repairQueue.saveDamage()}
 	for kind := range checkpointKinds {
 		if err := d.Err(); err != nil {
 			errs = append(errs, err)

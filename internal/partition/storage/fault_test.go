@@ -161,6 +161,8 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 	if err != nil || l.EndOffset() != 40 || r.Recovered > 2 {
 		t.Fatal(err, l.EndOffset(), r)
 	}
+	_, err = d.repairQueue.LoadScrub()
+	must(t, err)
 	for range 2 { // the second time, the valid batches are already known
 		s, err := l.Read(0, 1<<20, true, 40)
 		if err != nil || int64(s.Len()) != 2*size {
@@ -183,7 +185,12 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 		t.Fatalf("the log failed as a whole: %v", err)
 	}
 	// Reads verify nothing after a clean shutdown, so the next start must remember the segment.
-	must(t, d.repairQueue.SaveScrub(nil), d.Close(1))
+	// That also holds if the shutdown interrupts its scan.
+	stopped := errors.New("stopped")
+	if _, err := l.Health().CheckSuspects(func(int) error { return stopped }); !errors.Is(err, stopped) {
+		t.Fatalf("the interrupted scan returns %v", err)
+	}
+	must(t, d.Close(1))
 	d = newDir(t, fsys)
 	l, _, err = d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
 	must(t, err)

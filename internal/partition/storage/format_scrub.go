@@ -84,7 +84,7 @@ func decodeScrub(b []byte) (s scrub, err error) {
 type scrubFile struct {
 	mu       sync.Mutex // held while the file is written; taken before Dir.mu
 	progress ScrubProgress
-	stored   []byte
+	stored   []byte // nil before LoadScrub
 }
 
 // LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects,
@@ -119,8 +119,20 @@ func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 func (t *RepairQueue) CheckKnownDamage() {
 	_, _ = t.LoadScrub() // the scrub meets the same error
 	for _, l := range t.Logs() {
-		_, _ = l.Health().CheckSuspects(func(int) error { return nil }) // and readers these
+		l.Health().CheckSuspectsNow()
 	}
+}
+
+// saveDamage tells the next start which segments its readers must verify, despite a clean
+// shutdown. Before LoadScrub, the file still has them.
+func (t *RepairQueue) saveDamage() error {
+	t.scrub.mu.Lock()
+	loaded := t.scrub.stored != nil
+	t.scrub.mu.Unlock()
+	if !loaded || len(t.Logs()) == 0 {
+		return nil
+	}
+	return t.SaveScrub(nil)
 }
 
 // SaveScrub writes ScrubFile if its content has changed. progress is nil if only the damage may
