@@ -9,6 +9,7 @@ package storage
 //     are served all others. The log isn't compacted until package restore has repaired it.
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -119,31 +120,27 @@ func (h Health) CheckSuspectsNow() {
 	_, _ = h.CheckSuspects(func(int) error { return nil })
 }
 
-// CheckSuspects scans the suspected segments, and returns their number. A segment stays suspected
-// if its scan is interrupted. See CheckSegment for pace.
+// CheckSuspects scans the suspected segments, and returns their number or the first error. A
+// segment stays suspected until a scan of it has succeeded. See CheckSegment for pace.
 func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	l := h.log
 	suspects := l.dir.repairQueue.suspects(l)
-	var stopped error
-	paceOrStop := func(bytes int) error {
-		stopped = pace(bytes)
-		return stopped
-	}
+	var failed error
 	for _, base := range suspects {
 		v := l.view.Load()
 		s := v.segments[v.floor(base)]
 		// The page cache has what the reader saw, and the disk what the next process will see.
-		err := h.check(s, false, paceOrStop)
+		err := h.check(s, false, pace)
 		if err == nil && s.AllDamages() == nil {
-			err = h.check(s, true, paceOrStop)
+			err = h.check(s, true, pace)
 		}
-		if stopped != nil || errors.Is(err, ErrChanged) || errors.Is(err, ErrClosed) {
-			return 0, err
+		if err == nil {
+			l.dir.repairQueue.removeSuspect(l, base)
 		}
-		l.dir.repairQueue.removeSuspect(l, base)
-		if err != nil {
-			return 0, err
-		}
+		failed = cmp.Or(failed, err)
+	}
+	if failed != nil {
+		return 0, failed
 	}
 	return len(suspects), nil
 }

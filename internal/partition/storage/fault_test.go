@@ -185,7 +185,7 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 		t.Fatalf("the log failed as a whole: %v", err)
 	}
 	// Reads verify nothing after a clean shutdown, so the next start must remember the segment.
-	// That also holds if the shutdown interrupts its scan.
+	// That also holds if its scan has failed, or the shutdown has interrupted it.
 	stopped := errors.New("stopped")
 	if _, err := l.Health().CheckSuspects(func(int) error { return stopped }); !errors.Is(err, stopped) {
 		t.Fatalf("the interrupted scan returns %v", err)
