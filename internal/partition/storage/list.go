@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -133,8 +134,30 @@ func (t *segmentList) truncated(s *segment.Segment) (mustRoll bool, _ error) {
 	if s.MissingEnd() == nil {
 		return false, t.write()
 	}
+	return true, t.noteLoss(s)
+}
+
+// noteLoss lists the active segment as one that has lost its end. The caller must then close it.
+func (t *segmentList) noteLoss(s *segment.Segment) error {
 	s.Expect(logfile.ListedSegment{Size: -1})
-	return true, t.write(s.Expected(s.Next()))
+	return t.write(s.Expected(s.Next()))
+}
+
+// closeWithLoss closes the active segment s if it ends with damage, and lists it as one that has
+// lost its end. Otherwise a scan below a later border would take the lost offsets for compaction.
+func (l *Log) closeWithLoss(s *segment.Segment, now time.Time) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s != l.view.Load().active() || s.Damages().Last(s.Size()) == nil || !l.isReplica() {
+		return nil
+	}
+	if err := l.list.noteLoss(s); err != nil {
+		return l.fail(err)
+	}
+	_, err := l.rollLocked(s.Next(), now)
+	return err
 }
 
 // updateList is tryWrite for a caller without locks. An error fails the log.

@@ -3,12 +3,15 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -126,13 +129,56 @@ func TestRecoveryPointInCopiedGap(t *testing.T) {
 // The newest segment is gone, and the one before it is damaged. The damage must not stand for the
 // lost offsets too, because a later scan may take those for a cleaner's gap.
 func TestDamageHidesNoLostSegment(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
-	d, l := faultLog(t, fsys, c)
+	_, l, err := startLogs(logWithDamageAndLostEnd(t, true), DefaultConfig())
+	must(t, err)
+	if l.EndOffset() != 6 || l.Health().MissingEnd() != 8 {
+		t.Errorf("the log ends at %d, and misses the end %d", l.EndOffset(), l.Health().MissingEnd())
+	}
+}
+
+// The batch after the damage is the file's last, and the offsets 6 and 7 are lost. Nothing confirms
+// that batch, so the damage reaches to the recovery point. Below the border, a scan accepts it.
+func TestRisingBorderHidesNoLostEnd(t *testing.T) {
+	for _, loss := range []string{"the file's end", "the newest segment"} {
+		for ops, interrupted := 0, true; interrupted; ops++ {
+			fsys, c := logWithDamageAndLostEnd(t, loss == "the newest segment"), DefaultConfig()
+			fsys.FailPowerAfter(ops)
+			_, _, err := startLogs(fsys, c)
+			interrupted = err != nil
+			fsys = fsys.Crash(rand.New(rand.NewPCG(uint64(ops), 0)))
+			d, l, err := startLogs(fsys, c)
+			must(t, err)
+			if l.EndOffset() == 6 && l.Health().MissingEnd() == 8 {
+				continue // it copies them again
+			}
+			_, err = l.Seal(time.UnixMilli(0))
+			must(t, err)
+			l.Health().RaiseBorder(segment.Damage{End: 8})
+			must(t, l.updateBorder(), l.Flush(8), d.Abandon())
+			_, l, err = startLogs(fsys, c)
+			must(t, err)
+			scanLog(t, l)
+			if !slices.ContainsFunc(l.Damage(), func(d segment.Damage) bool { return d.First <= 6 && d.End == 8 }) {
+				t.Errorf("%s is lost, and the power fails after %d operations: the damage is only %v", loss, ops, l.Damage())
+			}
+		}
+	}
+}
+
+// logWithDamageAndLostEnd writes four batches of two records, damages the second, and removes the
+// last. That may have had a segment of its own.
+func logWithDamageAndLostEnd(t *testing.T, ownSegment bool) *vfs.Mem {
+	t.Helper()
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
 	for range 3 {
 		copyAt(t, l, l.EndOffset(), 1, 2)
 	}
-	_, err := l.Seal(time.UnixMilli(0))
-	must(t, err)
+	size := l.Size()
+	if ownSegment {
+		_, err := l.Seal(time.UnixMilli(0))
+		must(t, err)
+	}
 	copyAt(t, l, 6, 1, 2)
 	must(t, errors.Join(l.Flush(8), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
 	newest, _ := filesOf(t, l, func(name string) bool { return strings.HasPrefix(name, logfile.SegmentName(6, "")) })
@@ -140,14 +186,13 @@ func TestDamageHidesNoLostSegment(t *testing.T) {
 		must(t, fsys.Remove(l.path+"/"+name))
 	}
 	edit(t, fsys, firstSegment, func(b []byte) []byte {
-		b[len(b)/2+30] ^= 1
-		return b
+		b[size/2+30] ^= 1
+		return b[:size]
 	})
-	_, l, err = startLogs(fsys, c)
+	syncer, err := fsys.OpenSyncer(".")
 	must(t, err)
-	if l.EndOffset() != 6 || l.Health().MissingEnd() != 8 {
-		t.Errorf("the log ends at %d, and misses the end %d", l.EndOffset(), l.Health().MissingEnd())
-	}
+	must(t, syncer.SyncAll(), syncer.Close())
+	return fsys
 }
 
 // scanLog checks every segment, as the scrub does.

@@ -71,6 +71,9 @@ type scanResult struct {
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
 	doubts     []EpochDoubt
+	// endInDoubt is set if the last batch counts as damaged only because it ends too early. Either
+	// it has moved, or the file has lost its end.
+	endInDoubt bool
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
@@ -111,6 +114,9 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 		if d.LastOffset < l.recoveryPoint { // above it, the history may just be behind
 			l.foundDoubts = append(l.foundDoubts, d)
 		}
+	}
+	if v.endInDoubt && !v.sealed {
+		l.found.endInDoubt = s
 	}
 	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
 	return err
@@ -248,6 +254,7 @@ func (v *scanner) run(onDisk int64) {
 	}
 	if v.next < v.known && v.last != nil && v.last.AfterDamage {
 		v.rejectLast()
+		v.endInDoubt = v.last == nil
 	}
 	v.confirmLast()
 	if n := len(v.found); n > 0 && v.last == nil {
