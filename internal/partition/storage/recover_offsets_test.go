@@ -121,6 +121,7 @@ func TestRecoveryPointInCopiedGap(t *testing.T) {
 	must(t, vfs.WriteFileAtomic(fsys, "d", logfile.RecoveryPointsFile, logfile.EncodeOffsets(point)))
 	_, l, err := startLogs(fsys, c)
 	must(t, err)
+	scanLog(t, l)
 	if l.EndOffset() != 11 || l.Damage() != nil {
 		t.Errorf("the log ends at %d, with the damage %v", l.EndOffset(), l.Damage())
 	}
