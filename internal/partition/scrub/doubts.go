@@ -68,6 +68,5 @@ func (r *Repairer) decide(l *storage.Log, others *repair.Replicas, d storage.Epo
 		return unknown == nil
 	}
 	l.Health().RefuteEpoch(d)
-	_, err := l.Health().CheckSuspects(r.unpaced)
-	return err == nil
+	return l.Health().CheckSuspectAt(d.LastOffset, r.unpaced) == nil
 }

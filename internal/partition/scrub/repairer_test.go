@@ -3,7 +3,9 @@ package scrub
 import (
 	"bytes"
 	"errors"
+	"io/fs"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"syscall"
@@ -466,6 +468,29 @@ func TestPassingReadError(t *testing.T) {
 		}
 		if n.log().Damage() != nil {
 			w.failf("records that can be read again still count as damaged: %+v", n.log().Damage())
+		}
+	})
+}
+
+// A segment that can't be opened stays suspected. That must not stop the repair of another.
+func TestRepairBesideFailingScan(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		n := w.nodes[0]
+		w.script("a b | c d | e f | g", "", "", "")
+		all := n.batches()
+		n.flip(all[4], 40, 0)
+		n.disk.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpOpen && path.Base(op.Name) == path.Base(all[0].file) {
+				return &fs.PathError{Op: "open", Path: op.Name, Err: syscall.EACCES}
+			}
+			return nil
+		})
+		n.log().Health().Suspect(0)
+		n.log().Health().Suspect(4)
+		n.steps(10)
+		if n.options.Stats.Found.Load() == 0 || n.log().Damage() != nil {
+			w.failf("the damage was not found, or stays: %+v", n.replica().Findings())
 		}
 	})
 }

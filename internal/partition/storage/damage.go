@@ -123,26 +123,37 @@ func (h Health) CheckSuspectsNow() {
 // CheckSuspects scans the suspected segments, and returns their number or the first error. A
 // segment stays suspected until a scan of it has succeeded. See CheckSegment for pace.
 func (h Health) CheckSuspects(pace func(bytes int) error) (int, error) {
-	l := h.log
-	suspects := l.dir.repairQueue.suspects(l)
+	suspects := h.log.dir.repairQueue.suspects(h.log)
 	var failed error
 	for _, base := range suspects {
-		v := l.view.Load()
-		s := v.segments[v.floor(base)]
-		// The page cache has what the reader saw, and the disk what the next process will see.
-		err := h.check(s, false, pace)
-		if err == nil && s.AllDamages() == nil {
-			err = h.check(s, true, pace)
-		}
-		if err == nil {
-			l.dir.repairQueue.removeSuspect(l, base)
-		}
-		failed = cmp.Or(failed, err)
+		failed = cmp.Or(failed, h.checkSuspect(base, pace))
 	}
 	if failed != nil {
 		return 0, failed
 	}
 	return len(suspects), nil
+}
+
+// CheckSuspectAt suspects the segment that contains offset, and scans only that one.
+func (h Health) CheckSuspectAt(offset kafka.Offset, pace func(bytes int) error) error {
+	v := h.log.view.Load()
+	base := v.segments[v.floor(offset)].Base
+	h.log.dir.repairQueue.add(h.log, base)
+	return h.checkSuspect(base, pace)
+}
+
+func (h Health) checkSuspect(base kafka.Offset, pace func(int) error) error {
+	v := h.log.view.Load()
+	s := v.segments[v.floor(base)]
+	// The page cache has what the reader saw, and the disk what the next process will see.
+	err := h.check(s, false, pace)
+	if err == nil && s.AllDamages() == nil {
+		err = h.check(s, true, pace)
+	}
+	if err == nil {
+		h.log.dir.repairQueue.removeSuspect(h.log, base)
+	}
+	return err
 }
 
 // NoteRefetch notes that a reader has asked for the records at offset again, as it does if it finds

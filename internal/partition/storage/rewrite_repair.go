@@ -34,12 +34,11 @@ func (h Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 
 // Recheck closes the segment that begins at base, and scans it as its readers see it.
 func (h Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) error {
-	err := h.SealIfActive(base, now)
-	h.Suspect(base)
-	if err == nil {
-		_, err = h.CheckSuspects(pace)
+	if err := h.SealIfActive(base, now); err != nil {
+		h.Suspect(base)
+		return err
 	}
-	return err
+	return h.CheckSuspectAt(base, pace)
 }
 
 // SegmentEnd returns where the segment with an offset ends.
