@@ -26,6 +26,10 @@ type Damage struct {
 	// MayHaveMoved is set for a segment with its listed size and another digest, if it has a gap. A
 	// batch may then have a wrong offset, which no checksum covers.
 	MayHaveMoved bool
+	// EndInDoubt is set if the range ends with an intact batch that lies before its last offsets.
+	// Either that batch has moved, or the file has lost its end. Below the border, a scan accepts
+	// the batch, so only the list of segments can remember the loss.
+	EndInDoubt bool
 }
 
 // Kind is the state of a damaged range.
@@ -95,6 +99,12 @@ func (s *Segment) MissingEnd() *Damage {
 		return d
 	}
 	return nil
+}
+
+// EndInDoubt reports whether the segment ends with a range that has Damage.EndInDoubt set.
+func (s *Segment) EndInDoubt() bool {
+	d := s.Damages().Last(s.Size())
+	return d != nil && d.EndInDoubt
 }
 
 // MayHaveMovedBatch reports whether a batch that is served may have a wrong offset.

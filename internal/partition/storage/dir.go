@@ -310,10 +310,8 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse
 	if err := d.register(l); err != nil {
 		return nil, r, err
 	}
-	if r.endInDoubt != nil {
-		if err := l.closeWithLoss(r.endInDoubt, now); err != nil {
-			return nil, r, err
-		}
+	if err := l.closeIfEndInDoubt(now); err != nil {
+		return nil, r, err
 	}
 	l.Health().checkMarked(r.suspects)
 	l.Health().forgetHealedTears()

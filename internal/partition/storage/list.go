@@ -68,7 +68,9 @@ func (t *segmentList) write(more ...logfile.ListedSegment) error {
 		t.sum = unknownSum
 		err = vfs.WriteFileAtomic(t.fs, t.path, logfile.SegmentListFile, b)
 	}
-	onlyListed := func(d segment.Damage) bool { return d.Kind == segment.Missing || d.Kind == segment.Differs }
+	onlyListed := func(d segment.Damage) bool {
+		return d.Kind == segment.Missing || d.Kind == segment.Differs || d.EndInDoubt
+	}
 	if vfs.NoSpace(err) && !slices.ContainsFunc(t.view.Load().damage(), onlyListed) { // the next check writes it again
 		return t.remove()
 	} else if err != nil {
@@ -128,10 +130,10 @@ func (t *segmentList) extend(base kafka.Offset) error {
 }
 
 // truncated updates the list after a truncation has made s the active segment. If its last offsets
-// are missing, the caller must close s, because only the list can remember them.
+// may be missing, the caller must close s, because only the list can remember them.
 func (t *segmentList) truncated(s *segment.Segment) (mustRoll bool, _ error) {
 	t.synced = min(t.synced, s.Base)
-	if s.MissingEnd() == nil {
+	if s.MissingEnd() == nil && !s.EndInDoubt() {
 		return false, t.write()
 	}
 	return true, t.noteLoss(s)
@@ -143,14 +145,15 @@ func (t *segmentList) noteLoss(s *segment.Segment) error {
 	return t.write(s.Expected(s.Next()))
 }
 
-// closeWithLoss closes the active segment s if it ends with damage, and lists it as one that has
-// lost its end. Otherwise a scan below a later border would take the lost offsets for compaction.
-func (l *Log) closeWithLoss(s *segment.Segment, now time.Time) error {
+// closeIfEndInDoubt closes and lists the active segment if a start has found that it may have lost
+// its end.
+func (l *Log) closeIfEndInDoubt(now time.Time) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s != l.view.Load().active() || s.Damages().Last(s.Size()) == nil || !l.isReplica() {
+	s := l.view.Load().active()
+	if !s.EndInDoubt() || !l.isReplica() {
 		return nil
 	}
 	if err := l.list.noteLoss(s); err != nil {

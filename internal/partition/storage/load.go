@@ -184,8 +184,6 @@ type Recovery struct {
 	leftovers []kafka.Offset  // base offsets of segments that were recently deleted or replaced
 	suspects  []kafka.Offset  // see markUntrusted and learnEpochs
 	mark      *truncationMark // of a truncation that was interrupted, or nil
-
-	endInDoubt *segment.Segment // the last one, if it may have lost its end; see closeWithLoss
 }
 
 func (r *Recovery) note(text string, args ...any) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -149,20 +150,61 @@ func TestRisingBorderHidesNoLostEnd(t *testing.T) {
 			fsys = fsys.Crash(rand.New(rand.NewPCG(uint64(ops), 0)))
 			d, l, err := startLogs(fsys, c)
 			must(t, err)
-			if l.EndOffset() == 6 && l.Health().MissingEnd() == 8 {
-				continue // it copies them again
-			}
-			_, err = l.Seal(time.UnixMilli(0))
-			must(t, err)
-			l.Health().RaiseBorder(segment.Damage{End: 8})
-			must(t, l.updateBorder(), l.Flush(8), d.Abandon())
-			_, l, err = startLogs(fsys, c)
-			must(t, err)
-			scanLog(t, l)
-			if !slices.ContainsFunc(l.Damage(), func(d segment.Damage) bool { return d.First <= 6 && d.End == 8 }) {
-				t.Errorf("%s is lost, and the power fails after %d operations: the damage is only %v", loss, ops, l.Damage())
+			if copiesThemAgain := l.EndOffset() == 6 && l.Health().MissingEnd() == 8; !copiesThemAgain {
+				t.Logf("%s is lost, and the power fails after %d operations", loss, ops)
+				expectDamageBelowBorder(t, fsys, d, l)
 			}
 		}
+	}
+}
+
+// A truncation resets the segment's entry in the list, and a full disk removes the list.
+func TestLostEndIsNotForgotten(t *testing.T) {
+	c, now := DefaultConfig(), time.UnixMilli(0)
+	t.Run("truncation", func(t *testing.T) {
+		fsys := logWithDamageAndLostEnd(t, false)
+		d, l, err := startLogs(fsys, c)
+		must(t, err)
+		found := l.Damage()
+		if scanLog(t, l); !slices.Equal(l.Damage(), found) {
+			t.Errorf("a repair would begin again, because the damage %v has become %v", found, l.Damage())
+		}
+		must(t, l.TruncateTo(7, now))
+		expectDamageBelowBorder(t, fsys, d, l)
+	})
+	t.Run("full disk", func(t *testing.T) {
+		fsys := logWithDamageAndLostEnd(t, false)
+		fsys.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpCreate && strings.Contains(op.Name, logfile.SegmentListFile) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		d, _, err := startLogs(fsys, c)
+		if !vfs.NoSpace(err) {
+			t.Errorf("the start can't list the loss, and returns %v", err)
+		}
+		must(t, d.Abandon())
+		fsys.SetFault(nil)
+		d, l, err := startLogs(fsys, c)
+		must(t, err)
+		expectDamageBelowBorder(t, fsys, d, l)
+	})
+}
+
+// expectDamageBelowBorder raises the border to the log's end, and restarts. All offsets from 6 on
+// must still count as damaged.
+func expectDamageBelowBorder(t *testing.T, fsys *vfs.Mem, d *Dir, l *Log) {
+	t.Helper()
+	end, err := l.Seal(time.UnixMilli(0))
+	must(t, err)
+	l.Health().RaiseBorder(segment.Damage{End: end})
+	must(t, l.updateBorder(), l.Flush(end), d.Abandon())
+	_, l, err = startLogs(fsys, DefaultConfig())
+	must(t, err)
+	scanLog(t, l)
+	if !slices.ContainsFunc(l.Damage(), func(d segment.Damage) bool { return d.First <= 6 && d.End == end }) {
+		t.Errorf("the damage is only %v", l.Damage())
 	}
 }
 

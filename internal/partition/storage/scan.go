@@ -40,7 +40,10 @@ type scanner struct {
 	// known is the offset up to which the log and its history are known to reach.
 	known kafka.Offset
 	// crashed is set if the batches from the recovery point on may end with an unfinished write.
-	crashed   bool
+	crashed bool
+	// sizeUnknown is set if nothing says how large the file should be.
+	sizeUnknown bool
+
 	size      int64
 	listed    logfile.ListedSegment
 	border    border.Border
@@ -71,9 +74,6 @@ type scanResult struct {
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
 	doubts     []EpochDoubt
-	// endInDoubt is set if the last batch counts as damaged only because it ends too early. Either
-	// it has moved, or the file has lost its end.
-	endInDoubt bool
 }
 
 // newScanner notes what a segment should hold now. The caller must hold the log's lock.
@@ -99,7 +99,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.recovery.Store(l.recoveryPoint)
 	l.scanned = s
 	v := l.Health().newScanner(s)
-	v.crashed = l.mayHaveTear(s)
+	v.crashed, v.sizeUnknown = l.mayHaveTear(s), !v.sealed
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
@@ -114,9 +114,6 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 		if d.LastOffset < l.recoveryPoint { // above it, the history may just be behind
 			l.foundDoubts = append(l.foundDoubts, d)
 		}
-	}
-	if v.endInDoubt && !v.sealed {
-		l.found.endInDoubt = s
 	}
 	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
 	return err
@@ -215,6 +212,9 @@ func (v *scanner) describeRanges(onDisk int64) {
 	}
 	if last != nil {
 		last.Size = max(want.Size-last.From, 0)
+		if last.EndInDoubt && v.sizeUnknown {
+			last.Size = 0
+		}
 		if v.s.Absent() {
 			last.Kind = segment.Absent
 		} else if last.Kind == segment.Corrupt && last.From >= onDisk {
@@ -254,7 +254,9 @@ func (v *scanner) run(onDisk int64) {
 	}
 	if v.next < v.known && v.last != nil && v.last.AfterDamage {
 		v.rejectLast()
-		v.endInDoubt = v.last == nil
+		if mayBeShort := v.sizeUnknown || v.listed.Size != v.size; v.last == nil && mayBeShort {
+			v.found[len(v.found)-1].EndInDoubt = true
+		}
 	}
 	v.confirmLast()
 	if n := len(v.found); n > 0 && v.last == nil {
