@@ -531,7 +531,7 @@ func TestMutants(t *testing.T) {
 	add("PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch", hiddenMarkerModel, "storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`)
 	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
 	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
-	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/list.go", `s.MissingEnd() == nil {`, `true {`)
+	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/list.go", `s.MissingEnd() == nil &&`, ``)
 	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "storage/aborted.go", `begun[0].FirstOffset < to`, `false`)
 	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "storage/recover.go", `l.Health().repairable(err) &&`, `false &&`)
 	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
