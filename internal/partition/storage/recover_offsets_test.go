@@ -131,7 +131,7 @@ func TestRecoveryPointInCopiedGap(t *testing.T) {
 // The newest segment is gone, and the one before it is damaged. The damage must not stand for the
 // lost offsets too, because a later scan may take those for a cleaner's gap.
 func TestDamageHidesNoLostSegment(t *testing.T) {
-	_, l, err := startLogs(logWithDamageAndLostEnd(t, true), DefaultConfig())
+	_, l, err := startLogs(logWithDamageAndLostEnd(t, newestSegment), DefaultConfig())
 	must(t, err)
 	if l.EndOffset() != 6 || l.Health().MissingEnd() != 8 {
 		t.Errorf("the log ends at %d, and misses the end %d", l.EndOffset(), l.Health().MissingEnd())
@@ -141,9 +141,9 @@ func TestDamageHidesNoLostSegment(t *testing.T) {
 // The batch after the damage is the file's last, and the offsets 6 and 7 are lost. Nothing confirms
 // that batch, so the damage reaches to the recovery point. Below the border, a scan accepts it.
 func TestRisingBorderHidesNoLostEnd(t *testing.T) {
-	for _, loss := range []string{"the file's end", "the newest segment"} {
+	for _, loss := range []lostEnd{endOfActive, endOfUnlisted, newestSegment} {
 		for ops, interrupted := 0, true; interrupted; ops++ {
-			fsys, c := logWithDamageAndLostEnd(t, loss == "the newest segment"), DefaultConfig()
+			fsys, c := logWithDamageAndLostEnd(t, loss), DefaultConfig()
 			fsys.FailPowerAfter(ops)
 			_, _, err := startLogs(fsys, c)
 			interrupted = err != nil
@@ -162,7 +162,7 @@ func TestRisingBorderHidesNoLostEnd(t *testing.T) {
 func TestLostEndIsNotForgotten(t *testing.T) {
 	c, now := DefaultConfig(), time.UnixMilli(0)
 	t.Run("truncation", func(t *testing.T) {
-		fsys := logWithDamageAndLostEnd(t, false)
+		fsys := logWithDamageAndLostEnd(t, endOfActive)
 		d, l, err := startLogs(fsys, c)
 		must(t, err)
 		found := l.Damage()
@@ -173,7 +173,7 @@ func TestLostEndIsNotForgotten(t *testing.T) {
 		expectDamageBelowBorder(t, fsys, d, l)
 	})
 	t.Run("full disk", func(t *testing.T) {
-		fsys := logWithDamageAndLostEnd(t, false)
+		fsys := logWithDamageAndLostEnd(t, endOfActive)
 		fsys.SetFault(func(op vfs.Op) error {
 			if op.Kind == vfs.OpCreate && strings.Contains(op.Name, logfile.SegmentListFile) {
 				return syscall.ENOSPC
@@ -208,9 +208,18 @@ func expectDamageBelowBorder(t *testing.T, fsys *vfs.Mem, d *Dir, l *Log) {
 	}
 }
 
+// lostEnd says where the batch was that logWithDamageAndLostEnd removes.
+type lostEnd string
+
+const (
+	endOfActive   lostEnd = "the end of the active segment"
+	endOfUnlisted lostEnd = "the end of a closed segment that isn't listed yet"
+	newestSegment lostEnd = "the newest segment"
+)
+
 // logWithDamageAndLostEnd writes four batches of two records, damages the second, and removes the
-// last. That may have had a segment of its own.
-func logWithDamageAndLostEnd(t *testing.T, ownSegment bool) *vfs.Mem {
+// last.
+func logWithDamageAndLostEnd(t *testing.T, loss lostEnd) *vfs.Mem {
 	t.Helper()
 	fsys := vfs.NewMem()
 	d, l := faultLog(t, fsys, DefaultConfig())
@@ -218,12 +227,17 @@ func logWithDamageAndLostEnd(t *testing.T, ownSegment bool) *vfs.Mem {
 		copyAt(t, l, l.EndOffset(), 1, 2)
 	}
 	size := l.Size()
-	if ownSegment {
+	if loss == newestSegment {
 		_, err := l.Seal(time.UnixMilli(0))
 		must(t, err)
 	}
 	copyAt(t, l, 6, 1, 2)
-	must(t, errors.Join(l.Flush(8), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
+	must(t, l.Flush(8), d.Checkpoints().WriteRecoveryPoints())
+	if loss == endOfUnlisted {
+		_, err := l.Seal(time.UnixMilli(0))
+		must(t, err)
+	}
+	must(t, d.Abandon())
 	newest, _ := filesOf(t, l, func(name string) bool { return strings.HasPrefix(name, logfile.SegmentName(6, "")) })
 	for _, name := range newest {
 		must(t, fsys.Remove(l.path+"/"+name))

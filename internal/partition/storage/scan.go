@@ -41,7 +41,7 @@ type scanner struct {
 	known kafka.Offset
 	// crashed is set if the batches from the recovery point on may end with an unfinished write.
 	crashed bool
-	// sizeUnknown is set if nothing says how large the file should be.
+	// sizeUnknown is set at a start if the list doesn't have the segment yet.
 	sizeUnknown bool
 
 	size      int64
@@ -99,7 +99,8 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.recovery.Store(l.recoveryPoint)
 	l.scanned = s
 	v := l.Health().newScanner(s)
-	v.crashed, v.sizeUnknown = l.mayHaveTear(s), !v.sealed
+	v.crashed = l.mayHaveTear(s)
+	v.sizeUnknown = !v.sealed || l.hasList && v.end > l.list.synced
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
@@ -116,6 +117,9 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 		}
 	}
 	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
+	if v.sealed && v.sizeUnknown && s.EndInDoubt() { // for the last one, see closeIfEndInDoubt
+		s.Expect(logfile.ListedSegment{Size: -1})
+	}
 	return err
 }
 
