@@ -132,7 +132,7 @@ func (p *txnProducer) age() {
 			p.again(f)
 		}
 	}
-	w.After(10*time.Second, func() { then(p.age) }) // the broker may end before it answers
+	w.After(5*time.Second, func() { then(p.age) }) // the broker may end before it answers
 	n.do(n.life, func() error {
 		b := n.broker
 		b.ProducerID(func(fresh kafka.ProducerID, err error) {
