@@ -166,7 +166,8 @@ func TestLostEndIsNotForgotten(t *testing.T) {
 		d, l, err := startLogs(fsys, c)
 		must(t, err)
 		found := l.Damage()
-		if scanLog(t, l); !slices.Equal(l.Damage(), found) {
+		scanLog(t, l)
+		if !slices.Equal(l.Damage(), found) {
 			t.Errorf("a repair would begin again, because the damage %v has become %v", found, l.Damage())
 		}
 		must(t, l.TruncateTo(7, now))
