@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -123,5 +124,20 @@ func (k *logCheck) recovered(n *raftNode) {
 			k.c.w.Fail("S1", "node %d lost the synced batch at offset %d of epoch %d; it has %d..%d", n.id, e.base, e.epoch, n.log.StartOffset(), n.log.EndOffset())
 			return
 		}
+	}
+}
+
+// recoveredWithRot checks the end of a log that has a flipped bit. After a crash, a damaged last
+// batch looks like a torn sector. The node may drop that batch, if it knows that its end is torn.
+func (k *logCheck) recoveredWithRot(n *raftNode, l raftloop.Log) {
+	if len(n.durable) == 0 {
+		return
+	}
+	switch last := n.durable[len(n.durable)-1]; {
+	case l.EndOffset() > last.last:
+	case l.EndOffset() == last.base && raftloop.EndsAtTear(l):
+		k.c.Stats["flipped bits taken for a torn end"]++
+	default:
+		k.c.w.Fail("S1", "node %d silently drops synced records from offset %d on", n.id, l.EndOffset())
 	}
 }

@@ -376,9 +376,7 @@ func (n *raftNode) start() {
 			}
 			if n.rotten {
 				// Don't read the log: the code under test has to find the damage.
-				if k := len(n.durable); k > 0 && l.EndOffset() <= n.durable[k-1].last {
-					w.Fail("S1", "node %d silently drops synced records from offset %d on", n.id, l.EndOffset())
-				}
+				n.c.logs.recoveredWithRot(n, l)
 				n.log.Log = l
 				n.log.cut(l.EndOffset())
 				return n.log, nil
