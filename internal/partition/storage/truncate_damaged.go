@@ -68,13 +68,17 @@ func (g *givenUpRepair) covers(v *view) bool {
 func (g *givenUpRepair) awaitsMarkers(v *view) bool { return !g.covers(v) || g.markersElsewhere.Load() }
 
 // repairable reports whether err is about damage that a repair can remove.
-func (h Health) repairable(err error) bool {
+func (h Health) repairable(err error) bool { return isDamagedSegment(err) && h.log.isReplica() }
+
+// isDamagedSegment reports whether err is about damage in a .log file.
+func isDamagedSegment(err error) bool {
 	c, ok := errors.AsType[*logfile.CorruptError](err)
-	return ok && path.Ext(c.File) == logfile.LogSuffix && h.log.isReplica()
+	return ok && path.Ext(c.File) == logfile.LogSuffix
 }
 
 // checkTruncation returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't
-// known yet. It leaves all other errors to the truncation.
+// known yet. The metadata log has no repair to wait for, so it gets the CorruptError itself. All
+// other errors are left to the truncation.
 func (h Health) checkTruncation(offset kafka.Offset) error {
 	v := h.log.view.Load()
 	s := v.segments[v.floor(offset)]
@@ -86,9 +90,12 @@ func (h Health) checkTruncation(offset kafka.Offset) error {
 		return nil
 	}
 	defer s.File.Release()
-	if err := s.CheckTruncation(f, offset, v.baseAfter(s)); h.repairable(err) {
+	switch err := s.CheckTruncation(f, offset, v.baseAfter(s)); {
+	case h.repairable(err):
 		h.suspectFile(err)
 		return fmt.Errorf("%w: %w", kerr.KafkaStorageError.With("truncation of %v waits for a check", h.log.partition), err)
+	case isDamagedSegment(err) && !h.log.hasCheckpoints():
+		return fmt.Errorf("truncate %v to %d: %w", h.log.partition, offset, err)
 	}
 	return nil
 }

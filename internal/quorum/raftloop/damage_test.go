@@ -109,6 +109,25 @@ func TestGapRefusesStart(t *testing.T) {
 	}
 }
 
+// TestTruncationKeepsMovedBatch flips each bit in the offset of a batch that a truncation must
+// keep. The voter may have acknowledged that batch, so it must not forget it.
+func TestTruncationKeepsMovedBatch(t *testing.T) {
+	file := "data/__cluster_metadata-0/" + raftlooptest.FileName(0)
+	l := &leader{t: t, now: time.UnixMilli(1_000_000)}
+	for bit := range int64(64) {
+		disk, log, _ := syncedLog(t)
+		second := log.Size() / 2
+		err := errors.Join(log.Append(l.now, l.batch(4, 2, 1)), log.Flush())
+		if err = errors.Join(err, disk.FlipBit(file, 8*second+bit)); err != nil {
+			t.Fatal(err)
+		}
+		err = log.Truncate(l.now, 4)
+		if _, corrupt := errors.AsType[*logfile.CorruptError](err); !corrupt || log.EndOffset() != 6 {
+			t.Errorf("bit %d: the log ends at %d, and the truncation returns %v", bit, log.EndOffset(), err)
+		}
+	}
+}
+
 // TestInterruptedTruncation cuts the power at every step of a truncation. The log should never end
 // below its recovery point, because the node would think that it has lost records, and not vote.
 func TestInterruptedTruncation(t *testing.T) {
