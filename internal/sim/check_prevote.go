@@ -23,23 +23,26 @@ type preVoteCheck struct {
 	granted map[kafka.BrokerID][]kafka.BrokerID
 	// follows is since when a node has been the follower of its leader.
 	follows map[kafka.BrokerID]time.Time
-	// hears has the followers whose last request to the leader succeeded.
-	hears map[kafka.BrokerID]bool
+	// heard has the followers whose last request to the leader succeeded, and when it did.
+	heard map[kafka.BrokerID]time.Time
 }
 
 func newPreVoteCheck(c *RaftCluster) *preVoteCheck {
 	return &preVoteCheck{noCheck: noCheck{c}, epochs: make(map[raft.ReplicaKey]kafka.LeaderEpoch), granted: make(map[kafka.BrokerID][]kafka.BrokerID),
-		follows: make(map[kafka.BrokerID]time.Time), hears: make(map[kafka.BrokerID]bool)}
+		follows: make(map[kafka.BrokerID]time.Time), heard: make(map[kafka.BrokerID]time.Time)}
 }
 
 // requestTimeout is controller.quorum.request.timeout.ms.
 const requestTimeout = 2 * time.Second
 
+// fetchTimeout is controller.quorum.fetch.timeout.ms.
+const fetchTimeout = 2 * time.Second
+
 func (k *preVoteCheck) answered(n *raftNode, by kafka.BrokerID, sent time.Time, req kmsg.Request, resp kmsg.Response) {
 	// A paused node may have given up the request before it sees the response.
 	late := n.measure(k.c.w.Now.Sub(sent)) >= requestTimeout
 	if (resp == nil || late) && by == n.role.Leader {
-		k.hears[n.id] = false
+		delete(k.heard, n.id)
 	}
 	if resp == nil {
 		return
@@ -57,13 +60,23 @@ func (k *preVoteCheck) answered(n *raftNode, by kafka.BrokerID, sent time.Time, 
 		}
 		p := &q.Topics[0].Partitions[0]
 		code, epoch, _ := partitionAnswer(resp)
-		k.hears[n.id] = code == 0 && epoch == int32(n.role.Epoch) && p.CurrentLeaderEpoch == epoch && p.FetchOffset == n.role.LogEnd
+		delete(k.heard, n.id)
+		if code == 0 && epoch == int32(n.role.Epoch) && p.CurrentLeaderEpoch == epoch && p.FetchOffset == n.role.LogEnd {
+			k.heard[n.id] = k.c.w.Now
+		}
 	}
+}
+
+// hears reports whether a follower hears its leader. After a pause, its fetch timeout can end
+// before it has seen a request fail.
+func (k *preVoteCheck) hears(n *raftNode) bool {
+	at, ok := k.heard[n.id]
+	return ok && n.measure(k.c.w.Now.Sub(at)) < fetchTimeout
 }
 
 func (k *preVoteCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp kmsg.Response) {
 	if _, ok := req.(*kmsg.EndQuorumEpochRequest); ok {
-		k.hears[to] = false
+		delete(k.heard, to)
 	}
 	q, ok := req.(*kmsg.VoteRequest)
 	if !ok || !q.Topics[0].Partitions[0].PreVote {
@@ -86,7 +99,7 @@ func (k *preVoteCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp k
 	}
 	if m.Topics[0].Partitions[0].VoteGranted {
 		k.c.Stats["pre-votes"]++
-		if k.hears[to] && !n.replica.Comparing() && before.Role == raft.Follower && kafka.LeaderEpoch(p.CandidateEpoch) <= before.Epoch {
+		if k.hears(n) && !n.replica.Comparing() && before.Role == raft.Follower && kafka.LeaderEpoch(p.CandidateEpoch) <= before.Epoch {
 			k.c.w.Fail("K9", "node %d grants node %d a pre-vote in epoch %d and hears leader %d", to, from, before.Epoch, before.Leader)
 		}
 		if now.Epoch == before.Epoch && now.Voted != before.Voted {
@@ -97,7 +110,8 @@ func (k *preVoteCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp k
 
 func (k *preVoteCheck) observe(n *raftNode, s *raft.Status) {
 	if s.Role != raft.Follower || n.role.Role != raft.Follower || s.Epoch != n.role.Epoch {
-		k.hears[n.id], k.follows[n.id] = false, k.c.w.Now
+		delete(k.heard, n.id)
+		k.follows[n.id] = k.c.w.Now
 	}
 	if last := k.epochs[n.key()]; s.Epoch != last {
 		if s.Epoch == last+1 && (s.Role == raft.Candidate || s.Role == raft.Leader) && !k.c.cfg.OldNodes {
