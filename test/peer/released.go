@@ -11,7 +11,7 @@ import (
 )
 
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
-const LastRelease = "418fc58d"
+const LastRelease = "ce789e0d"
 
 // BeforeSegmentLists is the last release that keeps neither lists of segments nor deleted topics.
 const BeforeSegmentLists = "0c244578"

@@ -33,11 +33,6 @@ func (w *world) startBackup() *backup {
 	return b
 }
 
-func (b *backup) stop() {
-	must.Succeed(b.w.t, b.process.Stop())
-	b.w.down = b.process
-}
-
 func (b *backup) restart() {
 	must.Succeed(b.w.t, b.process.Stop())
 	b.startAgain("restarted backup")

@@ -24,18 +24,14 @@ func init() { flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how l
 
 const compactedTopic = "prices"
 
-// Dynamic configs that must go before the last release returns.
 const (
 	hintsKey          = "highwater.failover.client.hints.enable"
 	hintsListenersKey = "highwater.failover.client.hints.listeners"
 	slowRequestKey    = "highwater.slow.request.ms"
 )
 
-// The libraries of peer.MemberCommand that the last release serves, and those that it refuses.
-var (
-	servedLibraries  = []string{"java", "kafka-python-0.11"}
-	refusedLibraries = []string{"sarama", "sarama-0.10", "kafka-python-0.10", "kcat"}
-)
+// libraries are those of peer.MemberCommand.
+var libraries = []string{"java", "kafka-python-0.11", "sarama", "sarama-0.10", "kafka-python-0.10", "kcat"}
 
 // world is everything that takes part in a test. Only the test's goroutine changes it.
 type world struct {
@@ -104,13 +100,11 @@ func (w *world) live() {
 	w.backup = w.startBackup()
 	keptByOlder, keptByNewer := w.idempotentApp("archive"), w.idempotentApp("journal")
 	w.start(w.idempotentApp("orders"), w.transactionalApp("payments"), w.compactedApp(compactedTopic), w.idleApp("reports"), keptByOlder, keptByNewer)
-	w.start(w.libraryApps(servedLibraries)...)
+	w.start(w.libraryApps(libraries)...)
 	w.sufferUntil(0.12)
 	w.deleteTopic(keptByOlder)
 
 	w.upgrade(0.32)
-	oldClients := w.libraryApps(refusedLibraries)
-	w.start(oldClients...)
 	w.undelete(keptByOlder)
 	w.sufferUntil(0.6)
 	w.checkWithRestore()
@@ -119,11 +113,10 @@ func (w *world) live() {
 	w.sufferUntil(0.72)
 	w.deleteTopic(keptByNewer)
 
-	w.downgrade(oldClients, 0.92)
+	w.downgrade(0.92)
 	w.undelete(keptByNewer)
 	w.sufferUntil(1)
 	w.checkWithRestore()
-	w.backup.stop() // that of the last release can't follow a switch
 	w.checkStandby()
 }
 
@@ -136,16 +129,8 @@ func (w *world) upgrade(until float64) {
 	w.backup.restart()
 }
 
-// downgrade follows docs/operations/maintenance/downgrade.md, and its section "Back to 0.5.0".
-func (w *world) downgrade(oldClients []*application, until float64) {
-	w.retire(oldClients...)
-	w.alterDefaults("--delete-config " + hintsKey)
-	w.alterDefaults("--delete-config " + hintsListenersKey + "," + slowRequestKey)
-	if w.standby() != nil {
-		w.switchRoles() // back to the cluster with which the backup's store began
-		w.backup.awaitPoint()
-		w.standby().await("standby status", "may lose all that the source took in the last")
-	}
+// downgrade follows docs/operations/maintenance/downgrade.md.
+func (w *world) downgrade(until float64) {
 	w.install(w.releases.Older, w.sites, until)
 	w.releases.Install(w.releases.Older)
 	w.backup.restart()

@@ -15,7 +15,7 @@ import (
 // has written. Topic t has the numbers 1 to 1000 in the first point, and 1 to 2000 in the second.
 // Topic txn has 1 to 100, and group g stands at 400.
 func TestBackups(t *testing.T) {
-	for _, commit := range []string{"418fc58d"} {
+	for _, commit := range []string{"418fc58d", "ce789e0d"} {
 		dir := fixture.Unpack(t, "highwater-"+commit+"-backup")
 		for name, key := range map[string]string{"plain": "", "sealed": " --encryption-key-file " + filepath.Join(dir, "key")} {
 			t.Run(commit+"/"+name, func(t *testing.T) {

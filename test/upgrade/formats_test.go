@@ -16,12 +16,15 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/isrchanges"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -32,6 +35,8 @@ import (
 	"github.com/highwater/highwater/internal/record/cut"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/pin"
+	"github.com/highwater/highwater/internal/transport/activity"
+	"github.com/highwater/highwater/internal/transport/history"
 )
 
 // TestFormats pins what we store and send. Packages with unexported formats have such a test too.
@@ -79,6 +84,18 @@ func TestFormats(t *testing.T) {
 		"tiered adoption":          pin.JSON[safeguard.Adoption](),
 		"backup's summary":         pin.JSON[backup.Summary](),
 		"backup's state":           pin.JSON[archive.State](),
+		"memory shortage":          pin.JSON[admission.MemoryShortage](),
+		"last decision":            pin.JSON[extension.Decision](),
+		"clients query":            pin.JSON[activity.Query](),
+		"clients report":           pin.JSON[activity.Report](),
+		"history query":            pin.JSON[history.Query](),
+		"history report":           pin.JSON[history.Report](),
+		"ISR changes query":        pin.JSON[isrchanges.Query](),
+		"ISR changes page":         pin.JSON[isrchanges.Page](),
+		"timeline query":           pin.JSON[timeline.Query](),
+		"timeline report":          pin.JSON[timeline.Report](),
+		"lag query":                pin.JSON[lag.Query](),
+		"lag report":               pin.JSON[lag.Report](),
 
 		"quorum-state, version 0": quorumState(0, ".KRaftVersion", ".Voted.Directory"),
 		"quorum-state, version 1": quorumState(1, ".Voters"),
@@ -160,6 +177,8 @@ func names() map[string]string {
 			extension.ListedAborts, extension.DoubtedOffsets, extension.LogEpoch, extension.RestoreBatches, extension.UnreachedVoters, extension.DecisionTime),
 		"marks since 0.5.0": words(storage.IsMissingMark("00000000000000000005.missing-tail.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
+		"tags since 0.6.0": tagsOf(extension.ISRChanges, extension.MemoryShortage, extension.ConversionWaits, extension.Clients, extension.Timeline,
+			extension.History, extension.LastDecision, extension.GroupLag, extension.LagFacts, extension.LostLog),
 		"lists since 0.6.0":   words(standby.IncompleteList, pair.Deletions, pair.KeptCuts),
 		"border since 0.6.0":  words(logfile.BorderFile, tagsOf(extension.LogBorder, extension.FetchBorder)),
 		"epochs since 0.6.0":  tagsOf(extension.GapEpochs),

@@ -15,7 +15,7 @@ import (
 // TestKilledNodes starts a node of a release that was killed after a periodic sync. Topic t has the
 // numbers 1 to 2000. Topic txn has 1 to 100, and a resume file.
 func TestKilledNodes(t *testing.T) {
-	for _, commit := range []string{"418fc58d"} {
+	for _, commit := range []string{"418fc58d", "ce789e0d"} {
 		t.Run(commit, func(t *testing.T) {
 			name := "highwater-" + commit + "-killed"
 			// A node silently ignores a resume file that it can't decode.

@@ -21,7 +21,7 @@ import (
 // TestPairs starts the primary west and the standby east that a release has left. Topic t has the
 // numbers 1 to 2000, and group g stands at 400. The pair should go on copying, and change roles.
 func TestPairs(t *testing.T) {
-	for _, commit := range []string{"af207874", "418fc58d"} {
+	for _, commit := range []string{"af207874", "418fc58d", "ce789e0d"} {
 		t.Run(commit, func(t *testing.T) {
 			east, west := startPair(t, fixture.Unpack(t, "highwater-"+commit+"-pair"))
 			west.awaitHealth(t)

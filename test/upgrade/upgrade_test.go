@@ -37,6 +37,7 @@ var releases = []release{
 	{commit: "0c244578", coordinators: true},
 	{commit: "af207874", coordinators: true, tiered: true},
 	{commit: "418fc58d", coordinators: true, tiered: true},
+	{commit: "ce789e0d", coordinators: true, tiered: true},
 }
 
 // TestReleases starts a node on the directories of each release. It should serve the same records,

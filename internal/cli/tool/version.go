@@ -10,7 +10,7 @@ import (
 
 // Version is Highwater's own version. It ends in -dev between releases. The --version of Kafka's
 // tools prints kafka.Release instead, because scripts compare it.
-const Version = "0.6.0"
+const Version = "0.7.0-dev"
 
 // VersionLine returns the output of highwater version.
 func VersionLine() string {
