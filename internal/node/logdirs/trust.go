@@ -108,7 +108,7 @@ func Fail(replicas *replica.Set, failed *storage.Dir, why error, metadataDir str
 		}
 	}
 	replicas.DirFailed(failed, why)
-	for _, l := range failed.All() { // those without a replica
+	for _, l := range failed.LogsAndFutures() { // those without a replica
 		failed.Drop(l)
 	}
 	return nil

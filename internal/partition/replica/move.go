@@ -135,6 +135,9 @@ func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n
 	asked, accepted := m.asked, m.accepted
 	r.mu.Unlock()
 	n, caughtUp, buf, err := m.copy.CopyFrom(log, limit, buf, now)
+	if err == nil {
+		err = m.log.TrimCopy(now)
+	}
 	if err == nil && caughtUp && !asked {
 		err = m.copy.PrepareTakeOver()
 	}

@@ -688,14 +688,15 @@ func mergeLogs(sorted, added []*Log) []*Log {
 
 func compareLogs(a, b *Log) int { return comparePartitions(a.partition, b.partition) }
 
-// All returns the open logs, including replicas moving into this directory. The caller must not
-// modify the slice.
-func (d *Dir) All() []*Log {
+// LogsAndFutures returns the open logs, including the copies of replicas that are moving into this
+// directory. Use it only to sync, list or close them, because only its move may change a copy. The
+// caller must not modify the slice.
+func (d *Dir) LogsAndFutures() []*Log {
 	logs, _ := d.allAndMetadata()
 	return logs
 }
 
-// allAndMetadata is like All, but also returns the metadata log or nil.
+// allAndMetadata is like LogsAndFutures, but also returns the metadata log or nil.
 func (d *Dir) allAndMetadata() (logs []*Log, metadata *Log) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -706,10 +707,10 @@ func (d *Dir) allAndMetadata() (logs []*Log, metadata *Log) {
 	return logs, d.metadata
 }
 
-// CompactedLogs returns the logs with cleanup.policy compact.
+// CompactedLogs returns those of Logs that have cleanup.policy compact.
 func (d *Dir) CompactedLogs() []*Log {
 	var out []*Log
-	for _, l := range d.All() {
+	for _, l := range d.Logs() {
 		if l.config.Load().Compact {
 			out = append(out, l)
 		}
@@ -857,7 +858,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 	}
 	d.closed = true
 	d.mu.Unlock()
-	errs := []error{closeLogs(d.All()), d.repairQueue.saveDamage()}
+	errs := []error{closeLogs(d.LogsAndFutures()), d.repairQueue.saveDamage()}
 	for kind := range checkpointKinds {
 		if err := d.Err(); err != nil {
 			errs = append(errs, err)
@@ -907,7 +908,7 @@ func (d *Dir) Abandon() error {
 
 // shut closes the files of all logs without syncing them.
 func (d *Dir) shut() {
-	for _, l := range d.All() {
+	for _, l := range d.LogsAndFutures() {
 		l.mu.Lock()
 		_ = l.shutLocked(ErrClosed)
 		l.mu.Unlock()

@@ -19,6 +19,9 @@ import (
 // TakeOver renames the future log to the partition's name. The old log is renamed to …-delete only
 // after that rename is durable.
 //
+// Only the move changes a future log. The cleaner and retention leave it alone, because it must
+// have the same batches as the current log, and because its directory is about to be renamed.
+//
 // A power failure can leave one of these states:
 //
 //   - Before the renames, there is a complete current log and a future log. Copying resumes at the

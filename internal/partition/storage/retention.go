@@ -29,10 +29,24 @@ type DeletedSegment struct {
 // could leave a gap in the log.
 func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	expired, ageErr := l.expiredSegments(now)
+	deleted, err := l.deleteSegments(now, expired)
+	return deleted, cmp.Or(err, l.readFailed(ageErr))
+}
+
+// TrimCopy deletes the segments of a future log that lie below its log start offset. That offset
+// follows the current log's, to which retention applies.
+func (l *Log) TrimCopy(now time.Time) error {
+	if segments := l.view.Load().segments; len(segments) < 2 || segments[1].Base > l.start.Load() {
+		return nil
+	}
+	_, err := l.deleteSegments(now, expiredSegments{})
+	return err
+}
+
+func (l *Log) deleteSegments(now time.Time, expired expiredSegments) ([]DeletedSegment, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	old, deleted, err := l.detachOldSegments(now, expired)
-	err = cmp.Or(err, l.readFailed(ageErr))
 	if len(old) == 0 {
 		return nil, err
 	}
@@ -135,7 +149,7 @@ func (l *Log) detachOldSegments(now time.Time, expired expiredSegments) (old []*
 		return nil, nil, nil
 	}
 	c := l.config.Load()
-	start := l.start.Load()
+	start, retains := l.start.Load(), c.Delete && !l.future
 	var over int64 // bytes in excess of retention.bytes
 	rules := []struct {
 		reason string
@@ -143,11 +157,11 @@ func (l *Log) detachOldSegments(now time.Time, expired expiredSegments) (old []*
 		due    func(s *segment.Segment, next kafka.Offset) (bool, error)
 	}{
 		{"log start offset", true, func(_ *segment.Segment, next kafka.Offset) (bool, error) { return next <= start, nil }},
-		{"retention.bytes", c.Delete && c.RetentionBytes >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
+		{"retention.bytes", retains && c.RetentionBytes >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
 			over -= s.Size()
 			return over >= 0, nil
 		}},
-		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
+		{"retention.ms", retains && c.RetentionTime >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
 			return expired.has(l, s), nil
 		}},
 	}

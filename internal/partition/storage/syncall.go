@@ -43,7 +43,7 @@ func (y *Syncer) CanSyncAll() (bool, error) {
 		from = syncAllFrom
 	}
 	waiting := 0
-	for _, l := range d.All() {
+	for _, l := range d.LogsAndFutures() {
 		if l.wantsSync() {
 			waiting++
 		}
@@ -105,7 +105,7 @@ func (y *Syncer) SyncClosed() error {
 	d := y.dir
 	var waiting []*Log
 	renames := false
-	for _, l := range d.All() {
+	for _, l := range d.LogsAndFutures() {
 		l.mu.Lock()
 		if l.unsettled != nil {
 			waiting = append(waiting, l)

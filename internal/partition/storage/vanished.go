@@ -27,7 +27,7 @@ func (d *Dir) checkPresent() error {
 	} else if l.present() {
 		return nil
 	}
-	for _, l := range d.All() {
+	for _, l := range d.LogsAndFutures() {
 		if l.present() {
 			return nil
 		}

@@ -207,7 +207,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 	if all {
 		closeLog = (*storage.Log).CloseUnsynced
 	}
-	logs, work := d.dir.All(), make(chan *storage.Log)
+	logs, work := d.dir.LogsAndFutures(), make(chan *storage.Log)
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards failed
 	for range min(int(d.threads.Load()), len(logs)) {
@@ -359,7 +359,7 @@ func (d *dirLoop) keep() {
 		}
 		if !now.Before(producers) {
 			producers = now.Add(d.o.ProducerExpirationCheck)
-			for _, log := range d.dir.All() {
+			for _, log := range d.dir.Logs() {
 				log.ExpireProducers(now)
 			}
 		}
@@ -399,7 +399,7 @@ func (d *dirLoop) prepareRolls() {
 
 // retain applies retention to every log.
 func (d *dirLoop) retain(now time.Time) {
-	for _, log := range d.dir.All() {
+	for _, log := range d.dir.Logs() {
 		if d.stopping() || d.dir.Err() != nil {
 			return
 		}
@@ -417,7 +417,7 @@ func (d *dirLoop) retain(now time.Time) {
 // middle of a log. It reads the end of every segment, which can take a while on a slow disk with
 // many segments. It begins at once, because the replicas may lead soon.
 func (d *dirLoop) reportGaps() {
-	for _, log := range d.dir.All() {
+	for _, log := range d.dir.Logs() {
 		if d.stopping() || d.dir.Err() != nil {
 			return
 		}

@@ -4,7 +4,7 @@ package storageloop
 // retention need no read of the segments that they pass.
 func (d *dirLoop) learnTimestamps() {
 	stopping := func() bool { return d.stopping() || d.dir.Err() != nil }
-	for _, log := range d.dir.All() {
+	for _, log := range d.dir.Logs() {
 		if stopping() {
 			return // each further log would cost a call to the disk
 		}
