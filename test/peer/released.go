@@ -45,7 +45,7 @@ func Released(commit string) (string, error) {
 	defer os.RemoveAll(tree)
 	archive := filepath.Join(tree, "source.tar")
 	for _, args := range [][]string{
-		{"git", "-C", filepath.Join(here(), "..", ".."), "archive", "-o", archive, commit, "go.mod", "go.sum", "cmd", "internal"},
+		{"git", "-C", filepath.Join(here(), "..", ".."), "archive", "-o", archive, commit, "go.mod", "go.sum", "cmd", "docs", "internal"},
 		{"tar", "-xf", archive},
 		{"go", "build", "-trimpath", "-buildvcs=false", "-o", "highwater", "./cmd/highwater"},
 	} {

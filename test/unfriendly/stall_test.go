@@ -31,7 +31,7 @@ type stalledConn struct {
 // stall leaves a connection to a broker behind at each point at which a client can stop.
 func (w *world) stall(addr string) {
 	large := encode(&kmsg.MetadataRequest{Version: 8, Topics: slices.Repeat([]kmsg.MetadataRequestTopic{{Topic: new(strings.Repeat("x", 200))}}, 500)})
-	fetch := &kmsg.FetchRequest{Version: 8, ReplicaID: -1, MaxBytes: 1 << 20, SessionEpoch: -1, Topics: []kmsg.FetchRequestTopic{{Topic: servedLibraries[0]}}}
+	fetch := &kmsg.FetchRequest{Version: 8, ReplicaID: -1, MaxBytes: 1 << 20, SessionEpoch: -1, Topics: []kmsg.FetchRequestTopic{{Topic: libraries[0]}}}
 	for p := range int32(partitions) {
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, kmsg.FetchRequestTopicPartition{Partition: p, PartitionMaxBytes: 1 << 20})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -229,7 +230,16 @@ func (n *node) offers(t *testing.T, line []string) bool {
 	case "route":
 		return n.get(t, line[1]) != ""
 	case "metric":
-		return strings.Contains(n.get(t, map[string]string{"default": "/metrics", "confluent": "/metrics?profile=confluent"}[line[1]]), "# TYPE "+line[2]+" ")
+		route := map[string]string{"default": "/metrics", "confluent": "/metrics?profile=confluent"}[line[1]]
+		// The metrics of a group's lag only appear when its coordinators have loaded.
+		wait.Until(t, route+" has "+line[2], func() bool {
+			found := strings.Contains(n.get(t, route), "# TYPE "+line[2]+" ")
+			if !found {
+				delete(n.answers, route)
+			}
+			return found
+		})
+		return true
 	}
 	return false
 }
