@@ -166,6 +166,10 @@ func (b Batch) PartitionLeaderEpoch() kafka.LeaderEpoch {
 	return kafka.LeaderEpoch(binary.BigEndian.Uint32(b[posLeaderEpoch:]))
 }
 
+// HasLeaderEpoch reports whether the batch names a leader epoch. Magic 0 and 1 don't, and neither
+// does a batch of magic 2 that a cleaner has made of them.
+func (b Batch) HasLeaderEpoch() bool { return b.PartitionLeaderEpoch() != kafka.NoLeaderEpoch }
+
 // CRC returns the stored checksum. In magic 2 it is the CRC-32C of everything from the attributes
 // onward, and in magic 0 and 1 the CRC-32 of everything from the magic onward.
 func (b Batch) CRC() uint32 {

@@ -289,10 +289,9 @@ func (v *Validated) frame(records []byte, o *Options) error {
 		return kerr.InvalidRecord.With("Out of order offsets found in append to %s: %d to %d", o.Partition, v.FirstOffset, v.LastOffset)
 	}
 	for i := range v.Batches {
-		f := &v.Batches[i]
-		b := Batch(v.Bytes[f.Pos : f.Pos+f.Size])
-		if b.Magic() >= 2 && b.PartitionLeaderEpoch() < 0 {
-			return kerr.InvalidRecord.With("Received invalid partition leader epoch %d in topic partition %s", b.PartitionLeaderEpoch(), o.Partition)
+		// Kafka also refuses -1, and so can't copy what its own cleaner makes of an old format.
+		if epoch := v.Batches[i].LeaderEpoch; epoch < kafka.NoLeaderEpoch {
+			return kerr.InvalidRecord.With("Received invalid partition leader epoch %d in topic partition %s", epoch, o.Partition)
 		}
 	}
 	return nil

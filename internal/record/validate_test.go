@@ -275,7 +275,10 @@ func TestReplica(t *testing.T) {
 		t.Errorf("a batch that begins before the end of the one in front: %v", err)
 	}
 	refused("not in order", join(batch(10, 5, 0), batch(10, 5, 0)), o)
-	refused("no epoch", batch(10, -1, 0), o)
+	if _, err := Validate(batch(10, -1, 0), &o); err != nil {
+		t.Errorf("no epoch, as after a cleaner has converted an old format: %v", err)
+	}
+	refused("a negative epoch", batch(10, -2, 0), o)
 	raft := o
 	raft.Origin, raft.MaxMessageBytes = RaftLeader, 1<<20
 	refused("raft leader, another epoch", batch(10, 4, 0), raft)

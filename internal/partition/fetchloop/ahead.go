@@ -45,7 +45,10 @@ func endOf(at replica.Position, records []byte) replica.Position {
 		if len(b) < record.HeaderSize {
 			return at
 		}
-		at.Offset, at.LastEpoch, records = b.NextOffset(), b.PartitionLeaderEpoch(), after
+		at.Offset, records = b.NextOffset(), after
+		if b.HasLeaderEpoch() {
+			at.LastEpoch = b.PartitionLeaderEpoch()
+		}
 	}
 }
 

@@ -106,7 +106,9 @@ func primaryFills(fetch func(kafka.BrokerID, kafka.Offset) repair.Answer, epochA
 			return false, a.Err
 		}
 		for _, b := range a.Batches {
-			if epoch, known := epochAt(b.Last); b.First > next || !b.Full || (known && epoch != b.Epoch) {
+			epoch, known := epochAt(b.Last)
+			otherEpoch := known && epoch != b.Epoch && b.Epoch != kafka.NoLeaderEpoch
+			if b.First > next || !b.Full || otherEpoch {
 				return false, nil
 			}
 			next = b.Last + 1

@@ -31,7 +31,7 @@ func (l *Log) CheckBatches() error {
 			return logfile.CorruptAt(r.scan.Name(), r.pos, "the batch has offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), first, end-1)
 		}
 		next = b.NextOffset()
-		if b.Magic() < 2 {
+		if !b.HasLeaderEpoch() {
 			continue
 		}
 		if want, ok := l.epochs.at(b.BaseOffset()); ok && b.PartitionLeaderEpoch() != want {

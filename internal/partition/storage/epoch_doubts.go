@@ -187,5 +187,5 @@ func (l *Log) EpochOfBatchFrom(first kafka.Offset) (epoch kafka.LeaderEpoch, ok 
 func (s *Slice) firstHeader() (record.Batch, bool) {
 	b := make(record.Batch, record.HeaderSize)
 	_, err := s.ReadAt(b, 0)
-	return b, err == nil && b.Magic() >= 2
+	return b, err == nil && b.HasLeaderEpoch()
 }
