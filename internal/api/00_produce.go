@@ -308,7 +308,7 @@ func (c *produceCall) validate(r *rpc.Request, records []byte) (*record.Validate
 }
 
 // validateCurrent needs no turn, unless a large batch must get another codec. Small requests could
-// otherwise make every connection unpack 128 MiB at the same time.
+// otherwise make every connection recompress 128 MiB at the same time.
 func (c *produceCall) validateCurrent(r *rpc.Request, records []byte) (*record.Validated, error) {
 	c.check.MaxUnpacked = c.broker.UsualUnpacked
 	v, err := record.Validate(records, &c.check)
@@ -325,7 +325,7 @@ func (c *produceCall) validateInLargeTurn(r *rpc.Request, records []byte) (v *re
 }
 
 // needsConversionTurn reports whether records have an old format, and may need much memory. A
-// compressed message is unpacked as a whole.
+// compressed message is unpacked and rebuilt.
 func (c *produceCall) needsConversionTurn(records []byte) bool {
 	b, _, err := record.Next(records)
 	if err != nil || b == nil || b.Magic() >= 2 {

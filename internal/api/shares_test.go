@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/kafka"
@@ -16,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/share/delivery"
@@ -364,5 +366,19 @@ func TestShareRequestCountsOncePerTopic(t *testing.T) {
 	}
 	if got := w.set.Stats().Total; got != want {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// A record that doesn't fit into memory gets a letter without its content, and hides no other.
+func TestShareDeadLetterOfHugeRecord(t *testing.T) {
+	recordtest.SmallMemory(t)
+	c := newCrew(newBank(t))
+	c.produced(produceOf(9, 1, to{1, "a", 0, recordtest.Packing{Magic: 2, Codec: codec.Zstd}.Bomb(t, c.now.UnixMilli())}), nil)
+	recordtest.Bounded(t, "the letters", func() {
+		from, _ := c.set.Lookup("a", 0)
+		c.deadLetters("g", from, []delivery.DeadLetter{{Batch: share.Batch{First: 0, Last: 2}}}, func() {})
+	})
+	if !slices.Equal(c.letters, []string{"1", "", "3"}) {
+		t.Errorf("letters %q", c.letters)
 	}
 }

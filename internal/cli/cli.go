@@ -78,6 +78,7 @@ func Main(argv []string) int {
 	if t == nil {
 		return 1
 	}
+	serve.LimitUnpacking()
 	signals := newSignals()
 	defer signals.cancel(nil)
 	out := &lockedOut{w: bufio.NewWriterSize(stream{os.Stdout, signals}, 1<<16)}

@@ -74,6 +74,15 @@ func CheckLevel(t Type, level int) error {
 	return fmt.Errorf("compression level %d of %s is outside of [%d, %d]", level, t, low, high)
 }
 
+// actualLevel checks a level, and replaces DefaultLevel.
+func actualLevel(t Type, level int) (int, error) {
+	_, _, byDefault, _ := LevelRange(t)
+	if level == DefaultLevel {
+		return byDefault, nil
+	}
+	return level, CheckLevel(t, level)
+}
+
 // ErrCorrupt is wrapped by every error caused by malformed compressed data.
 var ErrCorrupt = errors.New("corrupt compressed data")
 
@@ -88,12 +97,9 @@ func corrupt(t Type, format string, args ...any) error {
 // frame of 64 KB blocks, like the Java client. level is the value of compression.<codec>.level, or
 // DefaultLevel for Kafka's default.
 func Compress(dst []byte, t Type, level int, src []byte) ([]byte, error) {
-	if err := CheckLevel(t, level); err != nil {
+	level, err := actualLevel(t, level)
+	if err != nil {
 		return dst, err
-	}
-	_, _, byDefault, _ := LevelRange(t)
-	if level == DefaultLevel {
-		level = byDefault
 	}
 	switch t {
 	case None:
@@ -101,9 +107,9 @@ func Compress(dst []byte, t Type, level int, src []byte) ([]byte, error) {
 	case Gzip:
 		return gzipCompress(dst, level, src)
 	case Snappy:
-		return snappyCompress(dst, src), nil
+		return snappyChunks(append(dst, xerialHeader...), src), nil
 	case LZ4:
-		return lz4Compress(dst, level, src), nil
+		return append(lz4Blocks(append(dst, lz4Header[:]...), level, src), lz4EndMark...), nil
 	case Zstd:
 		return zstdCompress(dst, level, src), nil
 	}
@@ -153,7 +159,9 @@ type Reader struct {
 	err     error  // sticky
 	lz4     lz4Frame
 	gzip    *gzipReader
+	snappy  *largeSnappy
 	zstd    *zstdReader
+	turn    *gate // see Reserve
 }
 
 var readers = sync.Pool{New: func() any { return new(Reader) }}
@@ -181,7 +189,8 @@ func NewLegacyReader(t Type, src []byte) (*Reader, error) {
 
 // More appends the next piece of output to dst, which has at least one byte if err is nil. At the
 // end of the data, More returns io.EOF. The size of a piece depends on the codec: gzip fills the
-// capacity of dst, and the others append a block.
+// capacity of dst, and the others append a block, or a part of a large one. Only None may append
+// more than 8 MiB.
 func (r *Reader) More(dst []byte) ([]byte, error) {
 	start := len(dst)
 	for r.err == nil {
@@ -212,6 +221,7 @@ func (r *Reader) Close() {
 	if r.zstd != nil {
 		r.zstd.release()
 	}
+	r.endTurn()
 	*r = Reader{}
 	readers.Put(r)
 }

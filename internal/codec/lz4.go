@@ -18,6 +18,7 @@ const (
 	lz4RawBlock   = 1 << 31 // set in a block's length if the block is not compressed
 	lz4MaxRatio   = 255     // one byte of a block can expand to at most this many bytes
 	lz4HeaderSize = 7
+	lz4EndMark    = "\x00\x00\x00\x00"
 
 	lz4FlagVersion         = 0xc0
 	lz4FlagIndependent     = 0x20
@@ -42,8 +43,7 @@ var (
 	lz4High = sync.Pool{New: func() any { return new(lz4.CompressorHC) }}
 )
 
-func lz4Compress(dst []byte, level int, src []byte) []byte {
-	dst = append(dst, lz4Header[:]...)
+func lz4Blocks(dst []byte, level int, src []byte) []byte {
 	// Kafka uses the fast compressor for its default level, 9, and the slow one for all others.
 	_, _, byDefault, _ := LevelRange(LZ4)
 	var fast *lz4.Compressor
@@ -77,7 +77,7 @@ func lz4Compress(dst []byte, level int, src []byte) []byte {
 		}
 		dst = dst[:at+4+n]
 	}
-	return append(dst, 0, 0, 0, 0)
+	return dst
 }
 
 func (r *Reader) moreLZ4(dst []byte) ([]byte, error) {
@@ -120,6 +120,7 @@ func (r *Reader) moreLZ4(dst []byte) ([]byte, error) {
 	// The size of the output is limited by both the frame's header and the length of the compressed
 	// block.
 	most := min(r.lz4.blockMax, lz4MaxRatio*size)
+	r.Reserve(most)
 	dst = grow(dst, most)
 	n, err := lz4.UncompressBlock(block, dst[len(dst):len(dst)+most])
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 // concatenated. Data without the header is a single block.
 const (
 	xerialMagic      = "\x82SNAPPY\x00"
+	xerialHeader     = xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01" // version, compatible from
 	xerialHeaderSize = 16
 	xerialChunk      = 32 << 10 // amount of data that the Java client puts into a block
 
@@ -19,9 +20,7 @@ const (
 	snappyRatio = 22
 )
 
-func snappyCompress(dst, src []byte) []byte {
-	dst = append(dst, xerialMagic...)
-	dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1) // version, compatible from
+func snappyChunks(dst, src []byte) []byte {
 	for len(src) > 0 {
 		chunk := src[:min(len(src), xerialChunk)]
 		src = src[len(chunk):]
@@ -35,17 +34,18 @@ func snappyCompress(dst, src []byte) []byte {
 }
 
 func (r *Reader) moreSnappy(dst []byte) ([]byte, error) {
+	if s := r.snappy; s != nil && s.given < s.size {
+		return s.more(dst)
+	}
 	if !r.begun {
 		r.begun = true
 		if len(r.rest) == 0 {
 			return dst, corrupt(Snappy, "empty stream")
 		}
 		if len(r.rest) < xerialHeaderSize || string(r.rest[:len(xerialMagic)]) != xerialMagic {
-			dst, err := snappyBlock(dst, r.rest)
-			if err == nil {
-				err = io.EOF
-			}
-			return dst, err
+			block := r.rest
+			r.rest = nil
+			return r.snappyBlock(dst, block)
 		}
 		// Java accepts any version.
 		r.rest = r.rest[xerialHeaderSize:]
@@ -66,10 +66,10 @@ func (r *Reader) moreSnappy(dst []byte) ([]byte, error) {
 	}
 	block := r.rest[4 : 4+size]
 	r.rest = r.rest[4+size:]
-	return snappyBlock(dst, block)
+	return r.snappyBlock(dst, block)
 }
 
-func snappyBlock(dst, block []byte) ([]byte, error) {
+func (r *Reader) snappyBlock(dst, block []byte) ([]byte, error) {
 	n, err := s2.DecodedLen(block)
 	if err != nil {
 		return dst, corrupt(Snappy, "%v", err)
@@ -80,6 +80,10 @@ func snappyBlock(dst, block []byte) ([]byte, error) {
 	if !snappyStrict(block) {
 		return dst, corrupt(Snappy, "copy of offset 0")
 	}
+	if n > turnBytes {
+		return dst, r.openLargeSnappy(block, n)
+	}
+	r.Reserve(n)
 	dst = grow(dst, n)
 	out, err := s2.Decode(dst[len(dst):len(dst)+n], block)
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
+	"weak"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -13,54 +15,66 @@ const (
 	// zstdWhole is the maximum output size decompressed in a single call, which is faster than
 	// streaming.
 	zstdWhole = 1 << 20
-	// zstdWindow is the largest window used by any level below the "ultra" ones. A pooled decoder
-	// may allocate that much.
-	zstdWindow = 8 << 20
-	// zstdMaxWindow is the limit of the reference decoder (2^27) and therefore also Kafka's. A
-	// frame can claim it in a few bytes, so only one decoder with more than zstdWindow exists at a
-	// time.
-	zstdMaxWindow = 128 << 20
-	zstdPiece     = 64 << 10
+	zstdPiece = 64 << 10
 )
 
+// zstdReader is the state of a Reader whose data doesn't fit into zstdWhole.
 type zstdReader struct {
-	whole  *zstd.Decoder // for data that fits into zstdWhole
 	stream *zstd.Decoder
 	src    bytes.Reader
-
-	streaming bool
-	large     bool  // stream is the only large decoder, and this reader holds zstdLarge
-	given     int64 // number of bytes that the stream has returned
+	window int   // the largest that stream accepts
+	given  int64 // number of bytes that the stream has returned
 }
 
-// zstdLarge is held by the Reader whose decoder has a large window.
-var zstdLarge sync.Mutex
+// The options are constant and valid, so NewReader cannot fail.
+var (
+	zstdWholes = sync.Pool{New: func() any {
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+			zstd.WithDecoderMaxMemory(zstdWhole), zstd.WithDecoderMaxWindow(MaxWindow))
+		return d
+	}}
+	zstdStreams = sync.Pool{New: func() any { return newZstdStream(turnBytes) }}
+)
 
-var zstdReaders = sync.Pool{New: func() any {
-	// The options are constant and valid, so NewReader cannot fail.
+func newZstdStream(window int) *zstd.Decoder {
 	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxMemory(zstdWhole), zstd.WithDecoderMaxWindow(zstdMaxWindow))
-	return &zstdReader{whole: d}
-}}
-
-func newZstdStream(window uint64) *zstd.Decoder {
-	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxMemory(window), zstd.WithDecoderMaxWindow(window), zstd.WithDecodeBuffersBelow(0))
+		zstd.WithDecoderMaxMemory(uint64(window)), zstd.WithDecoderMaxWindow(uint64(window)), zstd.WithDecodeBuffersBelow(0))
 	return d
 }
 
+// spareLarge is the last decoder with a large window, until the collector takes it. Without it,
+// each batch would leave a whole window as garbage. A pool would keep one for each processor.
+var spareLarge atomic.Pointer[spareDecoder]
+
+type spareDecoder struct {
+	decoder weak.Pointer[zstd.Decoder]
+	window  int
+}
+
+func largeZstdStream(window int) *zstd.Decoder {
+	if s := spareLarge.Swap(nil); s != nil && s.window == window {
+		if d := s.decoder.Value(); d != nil {
+			return d
+		}
+	}
+	return newZstdStream(window)
+}
+
 func (z *zstdReader) release() {
-	z.src.Reset(nil)
-	if z.stream != nil {
-		z.stream.Reset(nil)
+	if z.stream == nil {
+		return
 	}
-	if z.large {
-		z.stream.Close()
-		z.stream, z.large = nil, false
-		zstdLarge.Unlock()
+	z.stream.Reset(nil)
+	if z.window > turnBytes {
+		spareLarge.Store(&spareDecoder{weak.Make(z.stream), z.window})
+	} else {
+		zstdStreams.Put(z.stream)
 	}
-	z.streaming, z.given = false, 0
-	zstdReaders.Put(z)
+	z.stream = nil
+}
+
+func exceedsDecoder(err error) bool {
+	return errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded)
 }
 
 func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
@@ -70,26 +84,21 @@ func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
 		if len(r.rest) == 0 {
 			return dst, io.EOF
 		}
-		r.zstd = zstdReaders.Get().(*zstdReader)
-	}
-	z := r.zstd
-	if !z.streaming {
-		start := len(dst)
-		out, err := z.whole.DecodeAll(r.rest, dst)
+		whole := zstdWholes.Get().(*zstd.Decoder)
+		out, err := whole.DecodeAll(r.rest, dst)
+		zstdWholes.Put(whole)
 		switch {
 		case err == nil:
 			return out, io.EOF
-		case !errors.Is(err, zstd.ErrDecoderSizeExceeded) && !errors.Is(err, zstd.ErrWindowSizeExceeded):
-			return dst[:start], corrupt(Zstd, "%v", err)
+		case !exceedsDecoder(err):
+			return dst, corrupt(Zstd, "%v", err)
 		}
-		z.streaming = true
-		if z.stream == nil {
-			z.stream = newZstdStream(zstdWindow)
-		}
-		if err := z.restart(r.rest); err != nil {
-			return dst[:start], corrupt(Zstd, "%v", err)
+		r.zstd = new(zstdReader)
+		if err := r.openZstd(turnBytes); err != nil {
+			return dst, corrupt(Zstd, "%v", err)
 		}
 	}
+	z := r.zstd
 	if cap(dst)-len(dst) < zstdPiece/4 {
 		dst = grow(dst, zstdPiece)
 	}
@@ -105,26 +114,40 @@ func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
 			return dst, io.EOF
 		case err == nil:
 			return dst, corrupt(Zstd, "no progress")
-		case z.large || !errors.Is(err, zstd.ErrDecoderSizeExceeded) && !errors.Is(err, zstd.ErrWindowSizeExceeded):
+		case !exceedsDecoder(err) || z.window == MaxWindow:
 			return dst, corrupt(Zstd, "%v", err)
 		}
-		// The frame has a large window. Start over with a decoder for such windows, and skip the
-		// output that was already returned.
-		zstdLarge.Lock()
-		z.large = true
-		z.stream = newZstdStream(zstdMaxWindow)
-		if err := z.restart(r.rest); err != nil {
-			return dst, corrupt(Zstd, "%v", err)
+		window := CurrentLimits().Window
+		if z.window >= window {
+			return dst, ErrWindow
 		}
-		if _, err := io.CopyN(io.Discard, z.stream, z.given); err != nil {
+		if err := r.openZstd(window); err != nil {
 			return dst, corrupt(Zstd, "%v", err)
 		}
 	}
 }
 
-func (z *zstdReader) restart(src []byte) error {
-	z.src.Reset(src)
-	return z.stream.Reset(&z.src)
+// openZstd starts over with a decoder for windows up to that size, and skips the output that was
+// already returned.
+func (r *Reader) openZstd(window int) error {
+	z := r.zstd
+	z.release()
+	if r.turn == &usualTurns { // Readers that wait for the large turn must not hold all others
+		r.endTurn()
+	}
+	r.Reserve(window)
+	z.window = window
+	if window > turnBytes {
+		z.stream = largeZstdStream(window)
+	} else {
+		z.stream = zstdStreams.Get().(*zstd.Decoder)
+	}
+	z.src.Reset(r.rest)
+	if err := z.stream.Reset(&z.src); err != nil {
+		return err
+	}
+	_, err := io.CopyN(io.Discard, z.stream, z.given)
+	return err
 }
 
 // zstdWriters contains a pool for each speed of the encoder. Kafka's 22 levels and the negative
@@ -136,11 +159,16 @@ func zstdCompress(dst []byte, level int, src []byte) []byte {
 	pool := &zstdWriters[speed]
 	z, _ := pool.Get().(*zstd.Encoder)
 	if z == nil {
-		z, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(speed),
-			zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true),
-			zstd.WithWindowSize(2<<20), zstd.WithLowerEncoderMem(true))
+		z, _ = zstd.NewWriter(nil, zstdOptions(level)...)
 	}
 	dst = z.EncodeAll(src, dst)
 	pool.Put(z)
 	return dst
+}
+
+func zstdOptions(level int) []zstd.EOption {
+	return []zstd.EOption{
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)), zstd.WithEncoderCRC(false),
+		zstd.WithZeroFrames(true), zstd.WithWindowSize(2 << 20), zstd.WithLowerEncoderMem(true),
+	}
 }

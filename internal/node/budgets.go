@@ -51,6 +51,7 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 		Budget{Name: "converted responses", Bytes: server.ConversionBytes(b.Requests)},
 		Budget{Name: "conversions", Count: b.Conversions},
 		Budget{Name: "largest conversion, unpacked", Bytes: int64(b.MaxUnpacked)},
+		Budget{Name: "largest record that is decompressed", Bytes: int64(budget.UnpackingOf(m).Held)},
 		Budget{Name: "cleaners", Count: max(cleanerOptions(m, c).Threads, 1)},
 		Budget{Name: "memory of the cleaners", Bytes: c.LogCleanerDedupeBufferSize()},
 		Budget{Name: "responses to fetchers", Bytes: b.Fetchers},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/livenessloop"
+	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/observe/lagloop"
@@ -181,6 +182,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, incarnation: randomUUID(), failed: make(chan error, 1)}
 	n.machine = cmp.Or(o.Machine, ThisMachine())
+	codec.SetLimits(codec.Limits(budget.UnpackingOf(n.machine)))
 	n.watch.shared, n.telemetry.shared, n.security = n.shared, n.shared, newSecurity(n.shared)
 	warnOfLateFiles(o.Config, o.FS, n.log)
 	n.security.warnOfStores(storeWarnings(o.Config, o.FS))

@@ -83,6 +83,10 @@ type Builder struct {
 	baseTimestamp int64
 	maxTimestamp  int64
 	err           error
+
+	// After Spill, packed has the records before those in records. spilled is their encoded size.
+	packed  *codec.Writer
+	spilled int
 }
 
 // NewBuilder returns a Builder for one batch. Call Reset to build another one.
@@ -113,7 +117,7 @@ func (b *Builder) AppendAt(offset kafka.Offset, timestamp int64, key, value []by
 		h := &headers[i]
 		size += sizeOfVarint(int32(len(h.Key))) + len(h.Key) + sizeOfBytes(h.Value)
 	}
-	if !b.begin(offset, timestamp, 0, key, value, size) {
+	if !b.begin(offset, timestamp, key, value, size) {
 		return
 	}
 	b.records = appendVarint(b.records, int32(len(headers)))
@@ -129,14 +133,23 @@ func (b *Builder) AppendAt(offset kafka.Offset, timestamp int64, key, value []by
 func (b *Builder) AppendRecord(r *Record) { b.appendRecordAt(r.Offset, r) }
 
 func (b *Builder) appendRecordAt(offset kafka.Offset, r *Record) {
-	if b.begin(offset, r.Timestamp, 0, r.Key, r.Value, sizeOfVarint(int32(r.Headers.n))+len(r.Headers.raw)) {
+	if b.begin(offset, r.Timestamp, r.Key, r.Value, sizeOfVarint(int32(r.Headers.n))+len(r.Headers.raw)) {
 		b.records = appendVarint(b.records, int32(r.Headers.n))
 		b.records = append(b.records, r.Headers.raw...)
 	}
 }
 
 // begin writes a record up to its headers. size is the encoded size of the headers and their count.
-func (b *Builder) begin(offset kafka.Offset, timestamp int64, attributes int8, key, value []byte, size int) bool {
+func (b *Builder) begin(offset kafka.Offset, timestamp int64, key, value []byte, size int) bool {
+	if !b.head(offset, timestamp, sizeOfBytes(key)+sizeOfBytes(value)+size) {
+		return false
+	}
+	b.records = appendBytes(appendBytes(b.records, key), value)
+	return true
+}
+
+// head writes a record up to the length of its key. size is the encoded size of the rest.
+func (b *Builder) head(offset kafka.Offset, timestamp int64, size int) bool {
 	if b.err != nil {
 		return false
 	}
@@ -153,17 +166,15 @@ func (b *Builder) begin(offset kafka.Offset, timestamp int64, attributes int8, k
 		b.baseTimestamp = timestamp
 	}
 	timestampDelta := timestamp - b.baseTimestamp
-	size += 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(int32(delta)) + sizeOfBytes(key) + sizeOfBytes(value)
-	if size > math.MaxInt32-len(b.records)-HeaderSize {
+	size += 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(int32(delta))
+	if size > math.MaxInt32 || len(b.records) > math.MaxInt32 {
 		b.err = fmt.Errorf("build batch: more than %d bytes", math.MaxInt32)
 		return false
 	}
 	r := appendVarint(b.records, int32(size))
-	r = append(r, byte(attributes))
+	r = append(r, 0) // attributes
 	r = appendVarlong(r, timestampDelta)
-	r = appendVarint(r, int32(delta))
-	r = appendBytes(r, key)
-	b.records = appendBytes(r, value)
+	b.records = appendVarint(r, int32(delta))
 	b.count++
 	b.lastOffset = offset
 	if b.o.TimestampType != LogAppendTime {
@@ -186,6 +197,53 @@ func appendBytes(dst, p []byte) []byte {
 	return append(appendVarint(dst, int32(len(p))), p...)
 }
 
+// spillFrom is the size of the records that Spill leaves uncompressed.
+const spillFrom = 2 << 20
+
+// Spill compresses the records so far if they are many, and so frees their memory. Call it after
+// each record that comes from a stored batch, which may expand without bound. It fails with
+// TooLargeForMemory if the result has more than limit bytes. AppendTo may then be called only once.
+func (b *Builder) Spill(limit int) error {
+	if len(b.records) < spillFrom || b.err != nil {
+		return b.err
+	}
+	if b.packed == nil {
+		b.packed, b.err = codec.NewWriter(b.o.Codec, b.o.Level)
+	}
+	if b.err == nil {
+		b.err = b.packed.Add(b.records)
+	}
+	b.spilled, b.records = b.spilled+len(b.records), b.records[:0]
+	if b.err == nil && b.packed.Len() > limit {
+		b.err = TooLargeForMemory{"the rewritten batch", limit}
+	}
+	return b.err
+}
+
+// MaxRewritten returns the limit for Spill when a batch of that size is rewritten. Another encoder
+// may have found repetitions that ours misses, and each later reader loads the result whole.
+func MaxRewritten(size int) int { return max(4*size, MaxHeld()) }
+
+// appendPayload appends the compressed records.
+func (b *Builder) appendPayload(dst []byte) ([]byte, error) {
+	if b.packed == nil {
+		return codec.Compress(dst, b.o.Codec, b.o.Level, b.records)
+	}
+	if err := b.packed.Add(b.records); err != nil {
+		return dst, err
+	}
+	payload, err := b.packed.Finish()
+	return append(dst, payload...), err
+}
+
+// release frees large buffers.
+func (b *Builder) release() {
+	b.packed = nil
+	if cap(b.records) > keepBuffer {
+		b.records = nil
+	}
+}
+
 // SetLastOffset sets the batch's last offset. It may be above that of the last record, as in a
 // compacted batch. It also determines the producer's last sequence number, which is therefore
 // preserved even in a batch without records.
@@ -203,7 +261,7 @@ func (b *Builder) SetMaxTimestamp(ms int64) { b.maxTimestamp = ms }
 func (b *Builder) Len() int { return int(b.count) }
 
 // Size returns the size of the uncompressed batch in bytes.
-func (b *Builder) Size() int { return HeaderSize + len(b.records) }
+func (b *Builder) Size() int { return HeaderSize + b.spilled + len(b.records) }
 
 // MaxTimestamp returns the largest timestamp so far or NoTimestamp.
 func (b *Builder) MaxTimestamp() int64 { return b.maxTimestamp }
@@ -223,7 +281,7 @@ func (b *Builder) AppendTo(dst []byte) ([]byte, error) {
 	attributes := int16(0)
 	if b.count > 0 {
 		var err error
-		if dst, err = codec.Compress(dst, b.o.Codec, b.o.Level, b.records); err != nil {
+		if dst, err = b.appendPayload(dst); err != nil {
 			return dst[:start], err
 		}
 		attributes = int16(b.o.Codec)
@@ -264,6 +322,6 @@ func (b *Builder) AppendTo(dst []byte) ([]byte, error) {
 
 // Build returns the batch in newly allocated memory.
 func (b *Builder) Build() (Batch, error) {
-	out, err := b.AppendTo(make([]byte, 0, b.Size()))
+	out, err := b.AppendTo(make([]byte, 0, HeaderSize+len(b.records)))
 	return Batch(out), err
 }

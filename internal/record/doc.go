@@ -10,6 +10,10 @@
 // magic without allocating. Builder builds batches, including those with gaps or without records
 // that the cleaner needs.
 //
+// No batch can exhaust the memory by what it expands to. There is no Reader without a limit: it
+// either fails at a record above MaxHeld, or skips its content. Validate and Filter work on records
+// of any size piece by piece.
+//
 // The produce path has two stages. Validate runs outside any lock. It splits the records into
 // batches, checks CRCs and limits, checks each record, and returns a pooled Validated with the
 // facts of each batch. Assign runs under the partition's lock. It writes offsets, leader epoch and

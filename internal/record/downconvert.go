@@ -20,7 +20,7 @@ type DownConverter struct {
 	// share a wrapper with a later one.
 	From kafka.Offset
 	// MaxUnpacked limits the size of a compressed record, or of a compressed set of messages. Above
-	// it, the error is TooLargeToConvert. 0 leaves only the fixed limit of 128 MiB.
+	// it, the error is TooLargeToConvert. 0 leaves only MaxHeld.
 	MaxUnpacked int
 
 	Bytes   []byte // the messages so far
@@ -69,7 +69,6 @@ func (d *DownConverter) add(b Batch, limit int) (all bool, err error) {
 	}
 	r := newConversionReader(b, d.MaxUnpacked)
 	defer r.Close()
-	r.Limit(maxRebuild)
 	var attributes byte
 	if d.Magic == 1 && b.TimestampType() == LogAppendTime {
 		attributes = attrLogAppendTime

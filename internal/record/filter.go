@@ -23,9 +23,6 @@ type FilterOptions struct {
 	// nothing else is left of its transaction.
 	DeleteHorizon int64
 	LoneMarker    bool
-	// MaxRecordBytes limits the size of a record in a compressed batch
-	// (max.decompressed.message.bytes).
-	MaxRecordBytes int
 }
 
 // Filtered describes the result of AppendTo. Read and Kept are numbers of records.
@@ -43,13 +40,26 @@ type Filtered struct {
 // Filter rewrites batches with a subset of their records, like Kafka's cleaner. Offsets, sequence
 // numbers, epochs, producer and codec are preserved. A batch of magic 2 also keeps its first and
 // last offset. Batches of magic 0 and 1 are converted to magic 2. The zero Filter is ready to use.
-// It needs enough memory to hold the largest uncompressed batch, except that batches above
-// maxRebuild bytes are left unchanged.
+//
+// It decompresses a batch of the usual size once, and as a whole. A larger one is read twice and
+// piece by piece, so that neither the batch nor one of its records must fit into memory.
 type Filter struct {
 	unpacked []byte
 	kept     []keptRecord
-	flags    []bool // which records of a legacy batch are kept
+	key      keyID
 	builder  Builder
+
+	// What the first of two passes has found.
+	keeps   []uint64 // a bit for each record
+	skipped []skippedRecord
+}
+
+// skippedRecord is a large record that is retained.
+type skippedRecord struct {
+	index     int // within the batch
+	offset    kafka.Offset
+	timestamp int64
+	tail      int // see stream
 }
 
 // keptRecord is a record that is retained. Its encoding doesn't change from the offset delta
@@ -60,15 +70,16 @@ type keptRecord struct {
 }
 
 // AppendTo appends the remainder of b to dst: nothing, b itself, only b's header, or a batch with
-// the records for which keep returns true. b must be complete and have a correct checksum. A null
-// key is passed to keep as nil. keep must not retain the key. An error means that b can't be read.
+// the records for which keep returns true. b must be complete and have a correct checksum. keep
+// gets keys as SkimKeys returns them, and must not retain them. An error means that b can't be
+// read, unless it is TooLargeForMemory.
 func (f *Filter) AppendTo(dst []byte, b Batch, o *FilterOptions, keep func(offset kafka.Offset, key []byte, tombstone bool) bool) ([]byte, Filtered, error) {
 	var r Filtered
 	if o.DropAll {
 		return f.end(dst, b, o, r, false)
 	}
 	if b.Magic() < 2 {
-		return f.legacy(dst, b, o, keep)
+		return f.inTwoPasses(dst, b, o, keep)
 	}
 	count := int(b.Count())
 	if count < 0 {
@@ -82,10 +93,8 @@ func (f *Filter) AppendTo(dst []byte, b Batch, o *FilterOptions, keep func(offse
 		return dst, r, err
 	}
 	if !whole {
-		r.Read, r.Kept = count, count
-		return f.copy(dst, b, r)
+		return f.inTwoPasses(dst, b, o, keep)
 	}
-	compressed := b.Codec() != codec.None
 	base, baseTimestamp, ofBatch := b.BaseOffset(), b.BaseTimestamp(), b.TimestampType() == LogAppendTime
 	f.kept = f.kept[:0]
 	tombstones := false
@@ -96,14 +105,11 @@ func (f *Filter) AppendTo(dst []byte, b Batch, o *FilterOptions, keep func(offse
 		if n <= 0 {
 			return dst, r, recordFault(payload[at:])
 		}
-		if compressed && o.MaxRecordBytes > 0 && raw.body > o.MaxRecordBytes {
-			return dst, r, recordTooLarge(raw.body, o.MaxRecordBytes)
-		}
 		r.Read++
 		rec := payload[at : at+n : at+n]
 		var key []byte
 		if raw.keySize >= 0 {
-			key = rec[raw.key : raw.key+raw.keySize : raw.key+raw.keySize]
+			key = f.key.of(rec[raw.key : raw.key+raw.keySize : raw.key+raw.keySize])
 		}
 		if keep(base+int64(raw.offsetDelta), key, raw.valueSize < 0) {
 			tombstones = tombstones || raw.valueSize < 0
@@ -156,7 +162,11 @@ func (b *Builder) appendTail(timestamp int64, tail []byte) {
 	}
 }
 
-// payload returns a batch's uncompressed records. whole is false if they exceed maxRebuild bytes.
+// maxWhole is the most that a Filter decompresses at once. Several cleaners may do that.
+const maxWhole = 32 << 20
+
+// payload returns a batch's uncompressed records. whole is false if they are too many. Their
+// list and their copy take several times as much again.
 func (f *Filter) payload(b Batch) (p []byte, whole bool, err error) {
 	c := b.Codec()
 	if c == codec.None {
@@ -165,7 +175,7 @@ func (f *Filter) payload(b Batch) (p []byte, whole bool, err error) {
 	if !c.Valid() {
 		return nil, false, unknownCodec(c)
 	}
-	f.unpacked, err = codec.Decompress(f.unpacked[:0], c, b.Payload(), maxRebuild)
+	f.unpacked, err = codec.Decompress(f.unpacked[:0], c, b.Payload(), min(MaxHeld()/4, maxWhole))
 	if errors.Is(err, codec.ErrTooLarge) {
 		return nil, false, nil
 	}
@@ -221,21 +231,26 @@ func legacyOptions(b Batch, base kafka.Offset) BatchOptions {
 	return o
 }
 
-// legacy filters a batch of magic 0 or 1. The result has magic 2, even if all records are retained.
-func (f *Filter) legacy(dst []byte, b Batch, o *FilterOptions, keep func(offset kafka.Offset, key []byte, tombstone bool) bool) ([]byte, Filtered, error) {
+// inTwoPasses filters a large batch, or one of magic 0 or 1. The result has magic 2, even if all
+// records are retained.
+func (f *Filter) inTwoPasses(dst []byte, b Batch, o *FilterOptions, keep func(offset kafka.Offset, key []byte, tombstone bool) bool) ([]byte, Filtered, error) {
 	var out Filtered
 	tombstones, first := false, kafka.Offset(math.MaxInt64)
-	f.flags = f.flags[:0]
-	r := NewReader(b)
-	for r.Next() {
+	f.keeps, f.skipped = f.keeps[:0], f.skipped[:0]
+	r := SkimKeys(b)
+	for ; r.Next(); out.Read++ {
 		rec := r.Record()
-		kept := keep(rec.Offset, rec.Key, rec.Value == nil)
-		f.flags = append(f.flags, kept)
-		out.Read++
-		if kept {
-			out.Kept++
-			tombstones = tombstones || rec.Value == nil
-			first = min(first, rec.Offset)
+		if out.Read%64 == 0 {
+			f.keeps = append(f.keeps, 0)
+		}
+		if !keep(rec.Offset, rec.Key, rec.Value == nil) {
+			continue
+		}
+		f.keeps[out.Read/64] |= 1 << (out.Read % 64)
+		out.Kept++
+		tombstones, first = tombstones || rec.Value == nil, min(first, rec.Offset)
+		if rec.Skipped {
+			f.skipped = append(f.skipped, skippedRecord{out.Read, rec.Offset, rec.Timestamp, r.in.tail})
 		}
 	}
 	err := r.Err()
@@ -243,33 +258,64 @@ func (f *Filter) legacy(dst []byte, b Batch, o *FilterOptions, keep func(offset 
 	if err != nil {
 		return dst, out, err
 	}
-	if out.Kept == 0 {
-		return f.end(dst, b, o, out, false)
+	legacy := b.Magic() < 2
+	horizon := (tombstones || o.LoneMarker) && !b.HasDeleteHorizon()
+	if out.Kept == 0 || out.Kept == out.Read && !horizon && !legacy {
+		return f.end(dst, b, o, out, out.Kept > 0)
 	}
 	options := legacyOptions(b, first)
-	if tombstones {
+	if !legacy {
+		options = OptionsOf(b)
+	}
+	if horizon {
 		options.DeleteHorizon = o.DeleteHorizon
 	}
 	f.builder.Reset(options)
-	r = NewReader(b)
-	defer r.Close()
-	for i := 0; r.Next(); i++ {
-		if f.flags[i] {
-			f.builder.AppendRecord(r.Record())
-		}
+	defer func() { f.builder.packed = nil }()
+	if err := f.copyKept(b, out.Read); err != nil {
+		return dst, out, err
 	}
-	if r.Err() != nil {
-		return dst, out, r.Err()
+	if !legacy {
+		f.builder.lastOffset = b.LastOffset() // for the producer's last sequence number
 	}
 	return f.build(dst, out)
+}
+
+// copyKept is the second pass. It adds the retained ones of b's count records to the builder.
+func (f *Filter) copyKept(b Batch, count int) error {
+	out, limit := &f.builder, MaxRewritten(len(b))
+	copyTail := func(p []byte) {
+		if out.Spill(limit) == nil {
+			out.records = append(out.records, p...)
+		}
+	}
+	r := Skim(b, 0)
+	defer r.Close()
+	skipped := f.skipped
+	for i := range count {
+		r.in.copyTail = nil
+		if len(skipped) > 0 && skipped[0].index == i {
+			out.head(skipped[0].offset, skipped[0].timestamp, skipped[0].tail)
+			r.in.copyTail, skipped = copyTail, skipped[1:]
+		}
+		if !r.Next() {
+			return r.Err()
+		}
+		if kept := f.keeps[i/64]>>(i%64)&1 != 0; kept && !r.rec.Skipped {
+			out.AppendRecord(&r.rec)
+		}
+		if err := out.Spill(limit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Release frees large buffers.
 func (f *Filter) Release() {
 	if cap(f.unpacked) > keepBuffer {
-		f.unpacked = nil
+		f.unpacked, f.kept = nil, nil
 	}
-	if cap(f.builder.records) > keepBuffer {
-		f.builder.records = nil
-	}
+	f.keeps, f.skipped = nil, nil
+	f.builder.release()
 }

@@ -178,7 +178,7 @@ func FuzzFilter(f *testing.F) {
 		i := 0
 		keep := func(o int64) bool { i++; return mask>>(i%64)&1 != 0 }
 		var filter Filter
-		out, r, err := filter.AppendTo([]byte("before"), b, &FilterOptions{KeepEmpty: keepEmpty, DeleteHorizon: 1000, MaxRecordBytes: 1 << 20}, func(o int64, key []byte, tombstone bool) bool {
+		out, r, err := filter.AppendTo([]byte("before"), b, &FilterOptions{KeepEmpty: keepEmpty, DeleteHorizon: 1000}, func(o int64, key []byte, tombstone bool) bool {
 			kept := keep(o)
 			if kept {
 				want = append(want, fmt.Sprintf("%d %q %v %v", o, key, key == nil, tombstone))

@@ -1,8 +1,10 @@
 package record
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
@@ -25,25 +27,19 @@ const (
 	posLegacyTimestamp  = 18 // magic 1 only
 
 	legacyOverheadV1 = 22 // CRC, magic, attributes, timestamp, two lengths
-
-	// maxLegacySet limits the uncompressed size of a wrapper. The entire set must be in memory
-	// because the first offset can only be computed from the last one. Kafka has no limit, but
-	// clients never wrote sets of more than a few MB.
-	maxLegacySet = 128 << 20
 )
 
 // legacyBody returns key and value of the first message in b, which must contain the entire
 // message.
 func legacyBody(b Batch) (key, value []byte, err error) {
-	i := posLegacyTimestamp
-	if b.Magic() == 1 {
-		i += 8
-	}
-	if key, i, err = legacyField(b, i); err == nil {
+	key, i, err := legacyField(b, legacyKeyPosition(b))
+	if err == nil {
 		value, _, err = legacyField(b, i) // as in Kafka, ignore trailing data
 	}
 	return key, value, err
 }
+
+func legacyKeyPosition(b Batch) int { return posLegacyTimestamp + 8*int(b.Magic()) }
 
 func legacyField(b Batch, i int) ([]byte, int, error) {
 	if len(b)-i < 4 {
@@ -71,7 +67,7 @@ func (r *Reader) openLegacy(b Batch) {
 	r.maxTimestamp = b.MaxTimestamp()
 	c := b.Codec()
 	if c == codec.None {
-		r.window, r.left = b, 1
+		r.in.window, r.left = b, 1
 		return
 	}
 	if !c.Valid() {
@@ -91,38 +87,22 @@ func (r *Reader) openLegacy(b Batch) {
 		r.fail(kerr.InvalidRecord.With("Found invalid compressed record set with null value (magic = %d)", b.Magic()))
 		return
 	}
-	d, err := codec.NewReader(c, value)
-	if b.Magic() == 0 && err == nil {
-		d.Close()
-		d, err = codec.NewLegacyReader(c, value)
+	// The first offset can only be computed from the last one, so the set is read twice. One of the
+	// usual size is decompressed only once.
+	r.in.openSet(b, value)
+	for len(r.in.window) < keepBuffer/2 && r.in.fill() {
 	}
-	if err != nil {
-		r.fail(corruptData(err))
-		return
-	}
-	defer d.Close()
-	set := r.buffer[:0]
-	for err == nil {
-		set, err = d.More(set)
-		if r.exceedsUnpacked(len(set)) {
-			r.fail(TooLargeToConvert{r.maxUnpacked})
-			return
-		}
-		if len(set) > maxLegacySet {
-			err = codec.ErrTooLarge
-		}
-	}
-	r.buffer = set
-	if !isEOF(err) {
-		r.fail(corruptData(err))
-		return
-	}
-	count, last, err := scanLegacySet(set, b.Magic())
+	set, whole := r.in.window, r.in.err != nil
+	last, err := r.scanSet(b.Magic())
 	if err != nil {
 		r.fail(err)
 		return
 	}
-	r.window, r.left = set, count
+	r.in.window = set
+	if !whole {
+		r.in.close()
+		r.in.openSet(b, value)
+	}
 	if b.Magic() == 1 {
 		// Some versions of librdkafka wrote 0 as the wrapper's offset. In that case, use the inner
 		// offsets unchanged.
@@ -136,63 +116,100 @@ func (r *Reader) openLegacy(b Batch) {
 	}
 }
 
-// scanLegacySet counts the messages of an uncompressed set and returns the offset of the last one.
-// As in Kafka, an incomplete message at the end is ignored.
-func scanLegacySet(set []byte, magic int8) (count int32, last kafka.Offset, err error) {
-	for len(set) >= LogOverhead {
-		size := int(int32(binary.BigEndian.Uint32(set[posLength:])))
-		if size < minLength {
-			return 0, 0, kerr.CorruptMessage.With("Record size %d is less than the minimum record overhead (%d)", size, minLength)
-		}
-		if size > len(set)-LogOverhead {
-			break
-		}
-		m := Batch(set[:LogOverhead+size])
-		if m.Magic() != magic {
-			return 0, 0, kerr.InvalidRecord.With("Compressed message magic %d does not match wrapper magic %d", m.Magic(), magic)
-		}
-		if !m.headerFits() {
-			return 0, 0, kerr.InvalidRecord.With("Record is too small, size = %d", len(m))
-		}
-		if m.Attributes()&attrCodec != 0 {
-			return 0, 0, kerr.InvalidRecord.With("Inner messages must not be compressed")
-		}
-		last = m.BaseOffset()
-		count++
-		set = set[LogOverhead+size:]
+// openSet starts to decompress the value of a wrapper, whose codec is valid.
+func (s *stream) openSet(wrapper Batch, value []byte) {
+	open := codec.NewReader
+	if wrapper.Magic() == 0 {
+		open = codec.NewLegacyReader
 	}
-	if count == 0 {
-		return 0, 0, kerr.InvalidRecord.With("Found invalid compressed record set with no inner records")
-	}
-	return count, last, nil
+	s.data, _ = open(wrapper.Codec(), value)
 }
 
-// nextLegacy reads the next message of the set, or the single message.
+// scanSet counts the messages of a set and returns the offset of the last one. As in Kafka, an
+// incomplete message at the end is ignored.
+func (r *Reader) scanSet(magic int8) (last kafka.Offset, err error) {
+	s := &r.in
+	for total := 0; s.peek(LogOverhead) != nil && r.left < math.MaxInt32; {
+		length := int(int32(binary.BigEndian.Uint32(s.window[posLength:])))
+		if length < minLength {
+			return 0, cmp.Or(s.damage(), error(kerr.CorruptMessage.With("Record size %d is less than the minimum record overhead (%d)", length, minLength)))
+		}
+		size := LogOverhead + length
+		var header [LogOverhead + legacyOverheadV1]byte
+		m := Batch(header[:copy(header[:], s.peek(min(size, len(header))))])
+		total += size
+		if r.exceedsUnpacked(total) {
+			// Only what really follows counts, because the last message may be incomplete.
+			s.skip(min(size, r.maxUnpacked+1-(total-size)))
+			if s.fault == nil {
+				return 0, TooLargeToConvert{r.maxUnpacked}
+			}
+		}
+		s.skip(size)
+		switch {
+		case s.fault != nil:
+		case m.Magic() != magic:
+			return 0, kerr.InvalidRecord.With("Compressed message magic %d does not match wrapper magic %d", m.Magic(), magic)
+		case !m.headerFits():
+			return 0, kerr.InvalidRecord.With("Record is too small, size = %d", size)
+		case m.Attributes()&attrCodec != 0:
+			return 0, kerr.InvalidRecord.With("Inner messages must not be compressed")
+		default:
+			last = m.BaseOffset()
+			r.left++
+		}
+	}
+	s.fault = nil // the end of the set
+	if r.left == 0 && s.damage() == nil {
+		return 0, kerr.InvalidRecord.With("Found invalid compressed record set with no inner records")
+	}
+	return last, s.damage()
+}
+
+// nextLegacy reads the next message of the set, or the single message. scanSet has seen it whole.
 func (r *Reader) nextLegacy() bool {
-	if r.left == 0 {
+	s := &r.in
+	if r.left == 0 || s.peek(LogOverhead+minLength) == nil {
+		return r.fail(s.fault)
+	}
+	size := Batch(s.window).Size()
+	if !r.admits(size - LogOverhead) {
 		return false
 	}
-	size := LogOverhead + int(binary.BigEndian.Uint32(r.window[posLength:]))
-	m := Batch(r.window[:size:size])
-	r.window = r.window[size:]
 	r.left--
-	r.message = m
-	key, value, err := legacyBody(m)
-	if err != nil {
-		return r.fail(err)
-	}
+	m := Batch(s.window)
 	r.rec = Record{
 		Offset:     r.baseOffset + m.BaseOffset(),
 		Timestamp:  m.BaseTimestamp(),
 		Sequence:   kafka.NoSequence,
 		Attributes: int8(m.Attributes()),
-		Key:        key,
-		Value:      value,
 		Size:       size,
 	}
 	if r.logAppendTime {
 		r.rec.Timestamp = r.maxTimestamp
 	}
+	if r.mustSkip(size - LogOverhead) {
+		r.message = nil
+		keySize, valueSize, err := s.skipMessage(size, legacyKeyPosition(m))
+		if err != nil {
+			return r.fail(err)
+		}
+		return r.endSkipped(keySize, valueSize)
+	}
+	for len(s.window) < size && s.fillTo(size) {
+	}
+	if s.peek(size) == nil {
+		return r.fail(s.fault)
+	}
+	r.message, s.window = Batch(s.window[:size:size]), s.window[size:]
+	key, value, err := legacyBody(r.message)
+	if err != nil {
+		return r.fail(err)
+	}
+	if s.key != nil {
+		key = s.key.of(key)
+	}
+	r.rec.Key, r.rec.Value = key, value
 	return true
 }
 

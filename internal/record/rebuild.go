@@ -8,9 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// maxRebuild limits the uncompressed size of a batch that is rebuilt. Unlike during validation, all
-// of its records must be in memory. Kafka has no limit, but without one a small decompression bomb
-// could exhaust the memory.
+// maxRebuild limits the uncompressed size of a batch that is rebuilt. Kafka has no limit, but
+// without one a small request could keep a core busy with gigabytes.
 const maxRebuild = 128 << 20
 
 var builders = sync.Pool{New: func() any { return new(Builder) }}
@@ -32,13 +31,11 @@ func (v *Validated) rebuild(o *Options, target codec.Type) error {
 	b := builders.Get().(*Builder)
 	b.Reset(options)
 	defer func() {
-		if cap(b.records) > keepBuffer {
-			b.records = nil
-		}
+		b.release()
 		builders.Put(b)
 	}()
 	for i := range v.Batches {
-		if err := rebuildBatch(b, v.Batch(i), o); err != nil {
+		if err := rebuildBatch(b, v.Batch(i), MaxRewritten(len(v.Bytes)), o); err != nil {
 			return err
 		}
 	}
@@ -60,8 +57,8 @@ func (v *Validated) rebuild(o *Options, target codec.Type) error {
 	return nil
 }
 
-// rebuildBatch validates the records of batch and appends them to b.
-func rebuildBatch(b *Builder, batch Batch, o *Options) error {
+// rebuildBatch validates the records of batch and appends them to b, which may grow to limit bytes.
+func rebuildBatch(b *Builder, batch Batch, limit int, o *Options) error {
 	var c checker
 	c.init(batch, o)
 	c.inOrder = false              // the records get new offsets
@@ -69,7 +66,7 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 	r := newConversionReader(batch, o.MaxUnpacked)
 	defer r.Close()
 	if batch.Magic() >= 2 {
-		r.limit = min(c.maxBody, maxRebuild)
+		r.Limit(min(c.maxBody, maxRebuild))
 	}
 	for r.Next() {
 		rec := &r.rec
@@ -97,6 +94,9 @@ func rebuildBatch(b *Builder, batch Batch, o *Options) error {
 		}
 		if b.Size() > maxRebuild {
 			return kerr.InvalidRecord.With("Record batch of more than %d bytes uncompressed in topic partition %s", maxRebuild, o.Partition)
+		}
+		if err := b.Spill(limit); err != nil {
+			return err
 		}
 	}
 	if r.Err() != nil {

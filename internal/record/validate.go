@@ -51,7 +51,7 @@ type Options struct {
 	MaxDecompressedMessageBytes int
 
 	// MaxUnpacked limits the uncompressed size of the records that are rebuilt. Above it, the error
-	// is TooLargeToConvert. 0 leaves only the fixed limit of 128 MiB.
+	// is TooLargeToConvert. 0 leaves only MaxHeld for a record, and 128 MiB for all.
 	MaxUnpacked int
 
 	// TrustCompressed skips the validation of individual records in compressed batches that need no

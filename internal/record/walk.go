@@ -280,22 +280,7 @@ func (c *checker) refuse(offset, timestamp int64, keySize, valueSize int) {
 	}
 }
 
-// stream is uncompressed data of which only a part, the window, is in memory.
-type stream struct {
-	data   *codec.Reader
-	buffer []byte
-	window []byte // the unread end of buffer
-	err    error  // last error of the codec, including io.EOF
-
-	// For skipRecord: the number of bytes read from the record so far, and its first error.
-	taken int
-	fault error
-}
-
 var streams = sync.Pool{New: func() any { return new(stream) }}
-
-// skipFrom is the minimum size of records that are skipped instead of being loaded into the window.
-const skipFrom = 256 << 10
 
 func walkCompressed(b Batch, c *checker) error {
 	data, err := codec.NewReader(b.Codec(), b.Payload())
@@ -304,7 +289,10 @@ func walkCompressed(b Batch, c *checker) error {
 	}
 	s := streams.Get().(*stream)
 	s.data = data
-	defer s.release()
+	defer func() {
+		s.close()
+		streams.Put(s)
+	}()
 	for c.index < c.count {
 		n, state := c.run(s.window)
 		s.window = s.window[n:]
@@ -319,8 +307,12 @@ func walkCompressed(b Batch, c *checker) error {
 				return recordTooLarge(int(length), c.maxBody)
 			}
 			if at > 0 && int(length) >= skipFrom {
-				if err := s.skipRecord(c); err != nil {
+				var raw rawRecord
+				if err := s.skipRecord(&raw); err != nil {
 					return err
+				}
+				if !c.look(&raw) {
+					return c.fault
 				}
 			} else if !s.fill() {
 				if s.err != io.EOF {
@@ -337,126 +329,4 @@ func walkCompressed(b Batch, c *checker) error {
 		return corruptData(s.err)
 	}
 	return nil
-}
-
-func (s *stream) release() {
-	s.data.Close()
-	if cap(s.buffer) > keepBuffer {
-		s.buffer = nil
-	}
-	*s = stream{buffer: s.buffer[:0]}
-	streams.Put(s)
-}
-
-// fill adds more data to the window.
-func (s *stream) fill() bool {
-	if s.err != nil {
-		return false
-	}
-	n := copy(s.buffer[:cap(s.buffer)], s.window)
-	s.buffer, s.err = s.data.More(s.buffer[:n])
-	s.window = s.buffer
-	return s.err == nil
-}
-
-// skipRecord checks and skips a record with a key and value that may be too large to fit into
-// memory.
-func (s *stream) skipRecord(c *checker) error {
-	var raw rawRecord
-	raw.body = int(s.varint())
-	s.taken = 0
-	s.skip(1) // attributes
-	raw.timestampDelta = s.varlong()
-	raw.offsetDelta = s.varint()
-	raw.keySize = int(s.varint())
-	s.skip(raw.keySize)
-	raw.valueSize = int(s.varint())
-	s.skip(raw.valueSize)
-	headers := s.varint()
-	if headers < 0 {
-		s.fail(kerr.InvalidRecord.With("Found invalid number of record headers %d", headers))
-	}
-	for ; headers > 0 && s.fault == nil; headers-- {
-		size := s.varint()
-		if size < 0 {
-			s.fail(kerr.InvalidRecord.With("Invalid negative header key size %d", size))
-		}
-		s.skip(int(size))
-		s.skip(int(s.varint()))
-	}
-	if s.taken != raw.body {
-		s.fail(kerr.InvalidRecord.With("Invalid record size: expected to read %d bytes in record payload, but instead read %d", raw.body, s.taken))
-	}
-	if s.fault == nil && !c.look(&raw) {
-		return c.fault
-	}
-	return s.fault
-}
-
-// fail stores the first error. Afterwards nothing more is read.
-func (s *stream) fail(err error) {
-	if s.fault == nil {
-		s.fault = err
-	}
-}
-
-// need adds more data to the window. If that isn't possible, it stores an error and returns false.
-func (s *stream) need() bool {
-	if s.fault != nil || s.fill() {
-		return s.fault == nil
-	}
-	if s.err == io.EOF {
-		s.fail(kerr.InvalidRecord.With("Reached end of input stream before skipping all bytes."))
-	} else {
-		s.fail(corruptData(s.err))
-	}
-	return false
-}
-
-func (s *stream) take(n int) {
-	s.window = s.window[n:]
-	s.taken += n
-}
-
-func (s *stream) varint() int32 {
-	for s.fault == nil {
-		v, n := readVarint(s.window, 0)
-		switch {
-		case n > 0:
-			s.take(n)
-			return v
-		case n == varintLong:
-			s.fail(structureFault())
-		default:
-			s.need()
-		}
-	}
-	return 0
-}
-
-func (s *stream) varlong() int64 {
-	for s.fault == nil {
-		v, n := readVarlong(s.window, 0)
-		switch {
-		case n > 0:
-			s.take(n)
-			return v
-		case n == varintLong:
-			s.fail(structureFault())
-		default:
-			s.need()
-		}
-	}
-	return 0
-}
-
-func (s *stream) skip(n int) {
-	for n > 0 && s.fault == nil {
-		if len(s.window) == 0 && !s.need() {
-			return
-		}
-		step := min(n, len(s.window))
-		s.take(step)
-		n -= step
-	}
 }

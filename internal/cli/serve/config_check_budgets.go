@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/quota/budget"
@@ -11,6 +12,10 @@ import (
 
 // thisMachine is a variable so that tests get the same output everywhere.
 var thisMachine = node.ThisMachine
+
+// LimitUnpacking fits a tool's readers of compressed records to the memory. A node sets its own
+// limits when it starts.
+func LimitUnpacking() { codec.SetLimits(codec.Limits(budget.UnpackingOfTool(thisMachine()))) }
 
 // budgets has the limits that a node would have on this machine.
 type budgets struct {

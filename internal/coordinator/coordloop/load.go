@@ -118,6 +118,7 @@ func (r *Runner[S]) replayBatch(b record.Batch) error {
 	l := &r.loader
 	reader := record.NewReader(b)
 	defer reader.Close()
+	reader.Allow(r.batchLimit())
 	for reader.Next() {
 		x := reader.Record()
 		if x.Offset < r.next {

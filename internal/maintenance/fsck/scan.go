@@ -187,7 +187,11 @@ type contents struct {
 
 // readRecords reads all records of a complete batch with a correct checksum.
 func readRecords(b record.Batch) (in contents) {
-	r := record.NewReader(b)
+	wanted := 0
+	if b.Magic() < 2 { // each message has a checksum of its own
+		wanted = record.MaxHeld()
+	}
+	r := record.Skim(b, wanted)
 	defer r.Close()
 	last, most := int64(-1), record.NoTimestamp
 	legacy := b.Magic() < 2

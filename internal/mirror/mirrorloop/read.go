@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // read passes the records in some spans to each, which returns false to skip the rest of a span
@@ -115,7 +116,7 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 			if failed := got.Err != nil && !errors.Is(got.Err, errOverBudget); failed && len(got.Records) > 0 {
 				next = got.Records[len(got.Records)-1].Offset + 1 // the next fetch reports the error
 			} else if failed {
-				if p.ErrorCode == 0 || p.ErrorCode == fkerr.CorruptMessage.Code {
+				if (p.ErrorCode == 0 || p.ErrorCode == fkerr.CorruptMessage.Code) && !record.ExceedsMemory(got.Err) {
 					got.Err = fmt.Errorf("%w: %w", mirror.ErrDamaged, got.Err)
 				}
 				return fmt.Errorf("%s at offset %d: %w", tp, s.start, got.Err)
@@ -130,8 +131,6 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 	}
 	return nil
 }
-
-var decompressor = kgo.DefaultDecompressor()
 
 // tail follows an internal topic. It is not safe for concurrent use.
 type tail struct {

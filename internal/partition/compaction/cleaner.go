@@ -118,6 +118,7 @@ func (c *Cleaner) Release() {
 //
 //   - A *CorruptError, or a corruption error of package record, means that the log can't be cleaned
 //     until it is repaired.
+//   - After record.TooLargeForMemory the log is intact, but needs a larger machine.
 //   - ErrFailed indicates that the log's disk failed.
 //   - After ErrAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (Stats, error) {
@@ -137,7 +138,7 @@ func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (St
 	switch {
 	case errors.Is(err, storage.ErrChanged):
 		err = ErrAborted
-	case err == nil, errors.Is(err, ErrAborted), errors.Is(err, storage.ErrFailed), vfs.NoSpace(err):
+	case err == nil, errors.Is(err, ErrAborted), errors.Is(err, storage.ErrFailed), vfs.NoSpace(err), record.ExceedsMemory(err):
 	case errors.Is(err, vfs.ErrNoDescriptors), rw.LogChanged(err):
 		err = fmt.Errorf("%w: %w", ErrAborted, err)
 	default:
@@ -302,7 +303,7 @@ func (c *Cleaner) mapSegment(s *segment.Segment, from kafka.Offset, txns *produc
 }
 
 func (c *Cleaner) mapBatch(s *segment.Segment, b record.Batch, pos int64, from kafka.Offset) (full bool, err error) {
-	r := record.NewReader(b)
+	r := record.SkimKeys(b)
 	defer r.Close()
 	for r.Next() {
 		if rec := r.Record(); rec.Key != nil && rec.Offset >= from && !c.keys.put(rec.Key, rec.Offset) {
@@ -310,9 +311,18 @@ func (c *Cleaner) mapBatch(s *segment.Segment, b record.Batch, pos int64, from k
 		}
 	}
 	if err := r.Err(); err != nil {
-		return false, logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return false, unreadable(s, b, pos, err)
 	}
 	return false, nil
+}
+
+// unreadable returns the error for a batch whose records can't be read or rewritten. The clean must
+// not go on past it: it would later drop the tombstones of values that the batch still has.
+func unreadable(s *segment.Segment, b record.Batch, pos int64, err error) error {
+	if record.ExceedsMemory(err) {
+		return fmt.Errorf("batch at offset %d: %w; give the broker more memory", b.BaseOffset(), err)
+	}
+	return logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 }
 
 // eachChecked calls f for the complete batches of a segment from pos onward, until f returns false.
@@ -445,10 +455,7 @@ func (c *Cleaner) cleanGroup(group []*segment.Segment) error {
 
 // cleanBatch writes the retained part of a batch.
 func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Batch, pos int64) error {
-	o := record.FilterOptions{
-		DeleteHorizon:  c.now + c.log.Config().DeleteRetention.Milliseconds(),
-		MaxRecordBytes: int(c.log.Config().MaxDecompressedMessageBytes),
-	}
+	o := record.FilterOptions{DeleteHorizon: c.now + c.log.Config().DeleteRetention.Milliseconds()}
 	if b.Control() {
 		facts, err := producer.FactsOf(b, pos)
 		if err != nil {
@@ -479,7 +486,7 @@ func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Bat
 	c.stats.RecordsRead += int64(r.Read)
 	c.stats.RecordsKept += int64(r.Kept)
 	if err != nil {
-		return logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return unreadable(s, b, pos, err)
 	}
 	if r.Size > 0 {
 		if err := w.Add(r); err != nil {

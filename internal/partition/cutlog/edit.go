@@ -191,6 +191,9 @@ func rebuild(b record.Batch, o record.BatchOptions, keeps func(*record.Record) b
 		if keeps(rec) {
 			out.AppendRecord(rec)
 		}
+		if err := out.Spill(record.MaxRewritten(len(b))); err != nil {
+			return nil, err
+		}
 	}
 	out.SetLastOffset(b.LastOffset())
 	out.SetMaxTimestamp(b.MaxTimestamp())

@@ -130,7 +130,7 @@ func (s *source) findRecord(ctx context.Context, p tiered.Span, timestamp int64,
 	best, bad := notFound, error(nil)
 	err := s.scan(ctx, p.Segment, p.From, func(b record.Batch, _ int64) bool {
 		if b.MaxTimestamp() >= max(timestamp, best.Timestamp) {
-			for r, err := range b.All() {
+			for r, err := range b.Skim() {
 				bad = err
 				if err != nil || r.Offset >= p.End {
 					return false

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -94,4 +95,15 @@ func TestEpochDiffersFromCatalogue(t *testing.T) {
 			t.Errorf("epoch %d: got %+v, %v", epoch, b, err)
 		}
 	}
+}
+
+func TestSearchPassesHugeRecord(t *testing.T) {
+	recordtest.SmallMemory(t)
+	store := &oneSegment{log: recordtest.Packing{Magic: 2, Codec: codec.Zstd}.Bomb(t, 1000)}
+	p := tiered.Span{End: 3, Segment: &tiered.Segment{Last: 2, Size: int32(len(store.log)), Epochs: []tiered.Epoch{{}}}}
+	recordtest.Bounded(t, "the search", func() {
+		if found, err := (&source{store: store}).findRecord(t.Context(), p, 1002, false); found.Offset != 2 || err != nil {
+			t.Errorf("found offset %d, %v", found.Offset, err)
+		}
+	})
 }

@@ -40,7 +40,7 @@ func (s *Segment) FindTimestamp(timestamp int64, start kafka.Offset) (Timestampe
 
 // findRecord returns the first record of a batch for which want returns true.
 func findRecord(b record.Batch, want func(r *record.Record) bool) (Timestamped, bool, error) {
-	r := record.NewReader(b)
+	r := record.Skim(b, 0)
 	defer r.Close()
 	for r.Next() {
 		if rec := r.Record(); want(rec) {

@@ -394,48 +394,6 @@ func TestCleanLegacyTail(t *testing.T) {
 	}
 }
 
-// TestCleanOversized cleans a log with a batch that, once decompressed, exceeds the cleaner's
-// memory limit. The cleaner should leave that batch unchanged and clean the records around it.
-func TestCleanOversized(t *testing.T) {
-	if testing.Short() || underRace {
-		return
-	}
-	fsys := vfs.NewMem()
-	_, l := keyed(t, fsys, 3)
-	o := record.DefaultBatchOptions(0)
-	o.Codec = 4
-	b := record.NewBuilder(o)
-	for range 130 {
-		b.Append(cleanNow.UnixMilli(), []byte("k0"), make([]byte, 1<<20))
-	}
-	batch, err := b.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := *l.Config()
-	c.SegmentBytes = 1 << 20
-	l.SetConfig(c)
-	appendClean(t, l, batch, record.Client)
-	c.SegmentBytes = 1000
-	l.SetConfig(c)
-	for range 3 {
-		b := record.NewBuilder(record.DefaultBatchOptions(0))
-		b.Append(cleanNow.UnixMilli(), []byte("k1"), bytes.Repeat([]byte("v"), 600))
-		batch, err := b.Build()
-		if err != nil {
-			t.Fatal(err)
-		}
-		appendClean(t, l, batch, record.Client)
-	}
-	s, err := clean(t, l, cleanNow, nil)
-	if err != nil || s.RecordsRead-s.RecordsKept < 5 {
-		t.Fatalf("%+v %v", s, err)
-	}
-	if got, want := s.RecordsKept, int64(130); got < want {
-		t.Errorf("%d records kept, want %d and more", got, want)
-	}
-}
-
 // TestTruncatedWhileCleaned truncates the log just before a clean would advance the cleaned offset.
 // Records that are appended later should be treated as dirty.
 func TestTruncatedWhileCleaned(t *testing.T) {

@@ -157,8 +157,13 @@ func (l leader) fetch(ctx context.Context, page *remote.Page) error {
 	}
 }
 
+// maxPageValues is more than the values of a fetch have, unless they are compressed.
+const maxPageValues = 4 * pageBytes
+
+// addBatches ends the page early, also within a batch, if compressed records expand too much.
 func addBatches(page *remote.Page, batches []byte) error {
-	for {
+	const valueOverhead = 32
+	for size := 0; ; {
 		b, rest, err := record.Next(batches)
 		if b != nil {
 			err = b.Check()
@@ -169,15 +174,24 @@ func addBatches(page *remote.Page, batches []byte) error {
 		if b == nil {
 			return nil
 		}
-		for r, err := range b.All() {
-			if err != nil { // counts as one invalid record
-				page.Values = append(page.Values, remote.Value{Offset: b.LastOffset()})
-				break
+		records := record.Skim(b, maxPageValues) // a skipped record counts as an invalid one
+		for records.Next() {
+			r := records.Record()
+			if b.Control() || r.Offset < page.Next.Offset {
+				continue
 			}
-			if !b.Control() && r.Offset >= page.Next.Offset {
-				page.Values = append(page.Values, remote.Value{Offset: r.Offset, Bytes: slices.Clone(r.Value)})
+			if size > maxPageValues {
+				page.Next.Offset, page.Next.LastEpoch = r.Offset, b.PartitionLeaderEpoch()
+				records.Close()
+				return nil
 			}
+			page.Values = append(page.Values, remote.Value{Offset: r.Offset, Bytes: slices.Clone(r.Value)})
+			size += valueOverhead + len(r.Value)
 		}
+		if records.Err() != nil { // counts as one invalid record
+			page.Values = append(page.Values, remote.Value{Offset: b.LastOffset()})
+		}
+		records.Close()
 		batches, page.Next.Offset, page.Next.LastEpoch = rest, b.NextOffset(), b.PartitionLeaderEpoch()
 	}
 }

@@ -10,6 +10,7 @@
 package budget
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -72,7 +73,7 @@ const (
 
 	leastUsualUnpacked = 2 << 20 // twice the clients' default for a batch
 	leastMaxUnpacked   = 4 << 20
-	mostUnpacked       = 128 << 20 // package record unpacks no more
+	mostUnpacked       = 128 << 20 // package record rebuilds no more
 )
 
 // These amounts fit into a container of 512 MiB together.
@@ -98,6 +99,43 @@ func Of(m Machine, c *config.Broker) Budgets {
 		MaxUnpacked:     int(min(max(m.Memory/maxUnpackedPart, leastMaxUnpacked), mostUnpacked)),
 		Decoders:        min(max(m.Cores, 1), max(int(m.Memory/perDecoder), usualDecoders)),
 	}
+}
+
+// Unpacking bounds what all readers of compressed records in a process hold together.
+type Unpacking struct {
+	Window int // the largest window of a codec; one reader at a time may have more than 8 MiB
+	Held   int // likewise the largest record
+	Turns  int // for readers with 2 to 8 MiB; 0 if no reader waits
+}
+
+// The fractions leave room for a window, a record, its copy and their garbage. With 384 MiB, each
+// window that Kafka accepts fits.
+const (
+	windowPart    = 3
+	heldPart      = 16
+	toolHeldPart  = 8
+	perTurn       = 128 << 20 // of the machine's memory
+	unknownMemory = 512 << 20
+
+	leastWindow, mostWindow = 8 << 20, 128 << 20
+)
+
+// UnpackingOf returns the bounds for a node.
+func UnpackingOf(m Machine) Unpacking {
+	memory := cmp.Or(m.Memory, unknownMemory)
+	return Unpacking{
+		Window: int(min(max(memory/windowPart, leastWindow), mostWindow)),
+		Held:   int(min(max(memory/heldPart, leastMaxUnpacked), math.MaxInt32)),
+		Turns:  max(min(2*m.Cores, int(memory/perTurn)), 2),
+	}
+}
+
+// UnpackingOfTool returns the bounds for a process without a node. It has no other use for its
+// memory, and may compare two batches, so its readers must not wait for each other.
+func UnpackingOfTool(m Machine) Unpacking {
+	const laptop = 8 << 30
+	m.Memory = cmp.Or(m.Memory, laptop)
+	return Unpacking{Window: UnpackingOf(m).Window, Held: int(min(m.Memory/toolHeldPart, math.MaxInt32))}
 }
 
 // requests has no limit by default in Kafka, but its heap has a maximum size. This process would

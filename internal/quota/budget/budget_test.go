@@ -154,3 +154,20 @@ func TestExcesses(t *testing.T) {
 	f(512<<20, "queued.max.request.bytes=1073741824", "[{queued.max.request.bytes 1073741824}]")
 	f(512<<20, cacheSize+"1073741824", "[{rsm.config.fetch.chunk.cache.size 1073741824}]")
 }
+
+func TestUnpackingFollowsTheMemory(t *testing.T) {
+	// want has the MiB of the largest window and record, and the turns.
+	f := func(u Unpacking, want string) {
+		t.Helper()
+		if got := fmt.Sprint(u.Window>>20, u.Held>>20, u.Turns); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(UnpackingOf(Machine{0, 2}), "128 32 4")
+	f(UnpackingOf(Machine{LeastMemory, 2}), "10 4 2")
+	f(UnpackingOf(Machine{384 << 20, 64}), "128 24 3")
+	f(UnpackingOf(Machine{512 << 20, 2}), "128 32 4")
+	f(UnpackingOf(Machine{128 << 30, 64}), "128 2047 128")
+	f(UnpackingOfTool(Machine{512 << 20, 2}), "128 64 0")
+	f(UnpackingOfTool(Machine{0, 2}), "128 1024 0")
+}

@@ -20,7 +20,7 @@ var ErrOriginalRemote = errors.New("the original record is not downloaded yet")
 // letters that didn't fit. Headers name each record's origin. If copies is set, the records also
 // have the original key and value, unless these have been deleted or are too large.
 func DeadLetterBatch(now time.Time, group string, from *replica.Replica, letters []delivery.DeadLetter, copies bool, limit int) (record.Batch, []delivery.DeadLetter, error) {
-	b, source := record.NewBuilder(record.DefaultBatchOptions(0)), originals{from: from}
+	b, source := record.NewBuilder(record.DefaultBatchOptions(0)), originals{from: from, limit: limit}
 	defer source.close()
 	for letters = slices.Clone(letters); len(letters) > 0; {
 		l := &letters[0]
@@ -76,12 +76,14 @@ func deadLetterHeaders(group string, origin kafka.TopicPartition, l *delivery.De
 // originals finds records by ascending offsets, reading each batch once.
 type originals struct {
 	from    *replica.Replica
+	limit   int // larger records are of no use
 	batch   record.Batch
 	reader  *record.Reader
 	current *record.Record // nil before the batch's first record
 }
 
-// find returns nil if the record is gone or unreadable. The record is valid until the next call.
+// find returns nil if the record is gone, unreadable or too large. The record is valid until the
+// next call.
 func (o *originals) find(now time.Time, offset kafka.Offset) (*record.Record, error) {
 	if o.reader == nil || offset > o.batch.LastOffset() {
 		if err := o.open(now, offset); errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, kerr.CorruptMessage) {
@@ -97,7 +99,7 @@ func (o *originals) find(now time.Time, offset kafka.Offset) (*record.Record, er
 		}
 		o.current = o.reader.Record()
 	}
-	if o.current.Offset > offset || o.batch.Control() {
+	if o.current.Offset > offset || o.batch.Control() || o.current.Skipped {
 		return nil, nil
 	}
 	return o.current, nil
@@ -118,7 +120,7 @@ func (o *originals) open(now time.Time, offset kafka.Offset) error {
 	if n, err := read.Records.ReadAt(o.batch, 0); n < len(o.batch) {
 		return fmt.Errorf("read %v at offset %d: %w", o.from.Partition(), offset, err)
 	}
-	o.reader = record.NewReader(o.batch)
+	o.reader = record.Skim(o.batch, o.limit)
 	return nil
 }
 

@@ -1,0 +1,35 @@
+package mirrorloop
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/mirror"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+)
+
+// A batch that is too large for the memory pauses its partition, and isn't taken for damage.
+func TestBatchTooLargeForMemory(t *testing.T) {
+	recordtest.SmallMemory(t)
+	f := func(p recordtest.Packing, b record.Batch, records int) {
+		t.Helper()
+		recordtest.Bounded(t, p.String(), func() {
+			got, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &kmsg.FetchResponseTopicPartition{RecordBatches: b}, decompressor, nil)
+			paused := record.ExceedsMemory(got.Err) && mirror.FetchFailed(ownError(got.Err)) == mirror.PauseRefused
+			if len(got.Records) != records || paused != (records == 0) {
+				t.Errorf("%v: %d records, %v", p, len(got.Records), got.Err)
+			}
+		})
+	}
+	for _, p := range recordtest.Packings {
+		f(p, p.Pack(t, 0, make([]recordtest.Entry, 5000)...), 5000)
+		if p.Magic == 2 || p.Codec == codec.LZ4 {
+			f(p, p.Pack(t, 0, make([]recordtest.Entry, 100_000)...), 0)
+			f(p, p.Bomb(t, 0), 0)
+		}
+	}
+}
