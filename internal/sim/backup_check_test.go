@@ -10,6 +10,7 @@ package sim
 //	B6: it reads the same until it has expired, and the newest never expires
 //	B7: there is no warning and no lack without a cause
 //	B8: it names each log that doesn't continue the run's last point, and has the dropped copy
+//	B9: a partition that can't be read holds up no point, and the point names it
 
 import (
 	"bytes"

@@ -22,5 +22,6 @@ func backupMutants(caughtBy mutantAdder) {
 	f("covered", "B6: a parent below the horizon says nothing about its child", needs, "case n.covered[s.Parent]:", "case true:")
 	f("order", "B4: a merge keeps the order of a log", "maintenance/backup/archive/merge_plan.go", "return all[:first], all[last+1:]", "return all[last+1:], all[:first]")
 	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")
+	caughtBy(backUpUnreadable)("stuck", "B9: a proof is no progress", partition, "c.end > before || caughtUp", "true || caughtUp")
 	caughtBy(backUpWithRivals)("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "case is.horizon > w.base:", "case false:")
 }

@@ -44,6 +44,9 @@ type backupScript struct {
 	key     []byte
 	outage  time.Time
 	runs    map[string]*backupProcess
+	newest  *backup.Summary
+
+	unreadable *unreadableBatch // may be nil
 
 	storeFails, crashes, slowRequests bool
 	format                            int // of the store, before any upgrade
@@ -68,6 +71,11 @@ func backUpWithRivals(w *World) (*RaftCluster, error) {
 
 // backUpWith calls more when the tools have begun.
 func backUpWith(w *World, more func(*backupScript)) (*RaftCluster, error) {
+	s := newBackupScript(w)
+	return s.east.c, s.play(func() { s.script(more) })
+}
+
+func newBackupScript(w *World) *backupScript {
 	d := director{w, w.Rand("backup")}
 	g := newRig(d, 0, 3, DataConfig{SegmentBytes: 4000, PartitionBytes: 1 << 20, Properties: map[string]string{}})
 	link := &pairLink{director: d}
@@ -83,7 +91,7 @@ func backUpWith(w *World, more func(*backupScript)) (*RaftCluster, error) {
 	if d.oneIn(3) {
 		s.format = archive.FirstFormat
 	}
-	return g.c, d.play(func() { s.script(more) })
+	return s
 }
 
 func (s *backupScript) script(more func(*backupScript)) {
@@ -325,7 +333,9 @@ func (s *backupScript) run(once bool) error {
 	started := p.Now()
 	var last *restoredPoint
 	o.Failed = func(error) { last = nil }
+	o.Unread = func() { s.east.c.Stats["unread partitions reported"]++ }
 	o.Completed = func(point *backup.Summary) {
+		s.newest = point
 		s.Log("backup %s: point %s lacks %v", p.name, point.ID, point.Lacks)
 		require(!point.Began.Before(started), "B3: point %s is older than its run", point.ID)
 		calm := s.ending && p.ctx.Err() == nil

@@ -68,7 +68,7 @@ func (p *backupProcess) Info(msg string, args ...any) {
 func (p *backupProcess) Warn(msg string, args ...any) {
 	p.Info(msg, args...)
 	require(!strings.Contains(msg, "missing"), "B7: %s %v", msg, args)
-	require(p.s.storeFails || p.s.brokersFail || p.s.crashes || p.s.rivals, "B7: a warning without a fault: %s %v", msg, args)
+	require(p.s.storeFails || p.s.brokersFail || p.s.crashes || p.s.rivals || p.s.unreadable != nil, "B7: a warning without a fault: %s %v", msg, args)
 }
 
 // step comes before each request. It may end or freeze the process.
@@ -114,6 +114,9 @@ func (p *backupProcess) Request(address string, req kmsg.Request, timeout time.D
 	}
 	resp, err := s.request(k, req, min(timeout, 2*time.Second))
 	p.idle[n] = append(p.idle[n], k)
+	if fetched, ok := resp.(*kmsg.FetchResponse); ok && s.unreadable != nil {
+		s.spoil(fetched)
+	}
 	return resp, err
 }
 

@@ -190,6 +190,7 @@ func (r *running) copy(log *slog.Logger) error {
 	})
 	o.Resumed = m.point.Store
 	o.Failed = func(error) { m.errors.Add(1) }
+	o.Unread = func() { m.errors.Add(1) }
 	o.Lost = func(objects int) { m.lost.Add(int64(objects)) }
 	o.Checked = func(at time.Time) { m.checked.Store(at.Unix()) }
 	var logged []backup.Lack

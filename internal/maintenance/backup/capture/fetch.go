@@ -142,6 +142,9 @@ func (d *round) takeResponse(f *flight) {
 		if q := answers[p.id]; q != nil {
 			err = d.take(f, p, q, now)
 		}
+		if err == nil || c.end > end {
+			p.noteAnswer(c, end)
+		}
 		needsMore := end < p.sourceEnd || !p.hasProved(c)
 		unserved := err == nil && needsMore && p.moved != d.rounds && answers[p.id].ErrorCode == 0
 		if crowdedOut := unserved && i > 0; !crowdedOut {

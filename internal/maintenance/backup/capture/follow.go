@@ -101,12 +101,17 @@ func (r *runner) giveUpHopeless(some []*partition) {
 	now := r.rt.Now()
 	for _, p := range some {
 		if p.isHopeless(now, r.o.Patience) {
-			p.giveUp(p.problem)
+			p.giveUpReading(p.problem)
 		}
 	}
 }
 
 func (p *partition) giveUp(why string) { p.behind, p.wasBehind = why, true }
+
+func (p *partition) giveUpReading(why string) {
+	p.giveUp(why)
+	p.unread = true
+}
 
 // reach copies until each partition has its goal, or is given up.
 func (r *runner) reach(goals map[*partition]position, a *attempt) error {
@@ -155,7 +160,8 @@ type stall struct {
 // giveUpStalled waits for as long as any partition moves, because they may share a slow disk.
 func (r *runner) giveUpStalled(awaited []*partition, s *stall) {
 	const turns = 3 // a single round may take long, as under a quota
-	if slices.ContainsFunc(awaited, func(p *partition) bool { return p.moved == r.rounds }) {
+	moves := func(p *partition) bool { return p.moved == r.rounds && p.stuckSince.IsZero() }
+	if slices.ContainsFunc(awaited, moves) {
 		s.since = r.rt.Now()
 		for _, p := range awaited {
 			p.turns = 0
@@ -166,7 +172,7 @@ func (r *runner) giveUpStalled(awaited []*partition, s *stall) {
 	}
 	for _, p := range awaited {
 		if p.turns > turns && !p.has(s.goals[p]) {
-			p.giveUp(cmp.Or(p.problem, "the leader sends no records"))
+			p.giveUpReading(cmp.Or(p.problem, "the leader sends no records"))
 		}
 	}
 }

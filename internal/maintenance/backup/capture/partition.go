@@ -32,8 +32,11 @@ type partition struct {
 	schedule
 	// problem says why the last request failed. behind says why the run has stopped waiting for it.
 	problem, behind string
-	problemSince    time.Time
-	wasBehind       bool // so the next wait ends at its first problem
+	// stuckSince is the time of the first failure since the copy has grown or caught up, or zero. An
+	// answer alone doesn't clear it: the proof after a failure asks for a batch that can be read.
+	stuckSince time.Time
+	wasBehind  bool // so the next wait ends at its first problem
+	unread     bool // it is behind because its requests fail, or bring nothing
 }
 
 // position is an offset that a leader has named.
@@ -194,14 +197,23 @@ func (p *partition) lane() archive.Lane {
 }
 
 func (p *partition) fail(now time.Time, err error) {
-	if p.problem == "" {
-		p.problemSince = now
+	if p.stuckSince.IsZero() {
+		p.stuckSince = now
 	}
 	p.problem, p.due = err.Error(), now.Add(retryAfter)
 	p.forgetProofs()
 }
 
+// noteAnswer follows a Fetch for a copy that has ended at an offset before it.
+func (p *partition) noteAnswer(c *logCopy, before kafka.Offset) {
+	awaited := c == p.current || p.current.Stopped != ""
+	caughtUp := p.hasProved(c) && c.end >= p.sourceEnd
+	if awaited && (c.end > before || caughtUp) {
+		p.stuckSince = time.Time{}
+	}
+}
+
 // isHopeless reports whether a point should stop waiting for the partition.
 func (p *partition) isHopeless(now time.Time, patience time.Duration) bool {
-	return p.problem != "" && (p.wasBehind || now.Sub(p.problemSince) >= patience)
+	return p.problem != "" && (p.wasBehind || now.Sub(p.stuckSince) >= patience)
 }

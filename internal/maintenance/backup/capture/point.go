@@ -89,7 +89,7 @@ func (r *runner) catchUp() error {
 	const passes, quick = 4, 5 * time.Second
 	for range passes {
 		for _, p := range r.partitions {
-			p.behind = ""
+			p.behind, p.unread = "", false
 		}
 		ends, err := r.noteOffsets(describe.Latest, anyPartition)
 		if err != nil {
@@ -322,6 +322,7 @@ func (r *runner) commit(state *archive.State) error {
 	r.o.Full, r.hasPoint = false, true
 	r.skipped, r.dropped, r.deleted, r.notices, r.departed = nil, nil, nil, nil, nil
 	r.stored = state
+	r.reportUnread()
 	for _, p := range r.partitions {
 		p.wasBehind, p.skipped = p.wasBehind && p.behind != "", [2]kafka.Offset{}
 		p.current.saved, p.dropped = p.current.end, nil
@@ -333,4 +334,18 @@ func (r *runner) commit(state *archive.State) error {
 		r.o.Completed(&state.Summary)
 	}
 	return nil
+}
+
+// reportUnread logs one line for a point, because the failure of a broker affects many partitions.
+func (r *runner) reportUnread() {
+	unread := r.selected(func(p *partition) bool { return p.unread })
+	if unread == nil {
+		return
+	}
+	p := unread[0]
+	r.o.Log.Warn("could not read partitions; the point has an older state of them",
+		"partitions", len(unread), "first", p.name().String(), "offset", p.current.end, "error", p.behind)
+	if r.o.Unread != nil {
+		r.o.Unread()
+	}
 }

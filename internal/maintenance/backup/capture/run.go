@@ -51,6 +51,9 @@ type Options struct {
 	Resumed, Completed func(*backup.Summary)
 	Copied             func(bytes, offsetsBehind int64)
 	Failed             func(error)
+	// Unread is called for each point that has gone on without partitions that it couldn't read. It
+	// may be nil.
+	Unread func()
 	// These may be nil too. Lost gets the number of bad objects that a check has newly found.
 	// Checked gets the time at which all objects were last read.
 	Lost    func(objects int)
