@@ -101,8 +101,11 @@ func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replic
 
 // describeTier says how much of a tiered partition is not uploaded yet, and what is wrong with it.
 func (b *Broker) describeTier(rp *kmsg.DescribeLogDirsResponseDirTopicPartition, tp kafka.TopicPartition) {
-	if r, err := b.Replicas().Lookup(tp.Topic, tp.Partition); err == nil && r.Log().Tier().On() {
-		extension.BytesToCopy.SetJSON(&rp.UnknownTags, balance.Backlog{Bytes: r.Log().PendingUploadBytes(), Only: b.Config().FollowerFetchLastTieredOffsetEnable()})
+	if r, err := b.Replicas().Lookup(tp.Topic, tp.Partition); err == nil {
+		if log := r.Log(); log.Tier().On() {
+			skips := b.Config().FollowerFetchLastTieredOffsetEnable() && log.Config().Tier.Copies()
+			extension.BytesToCopy.SetJSON(&rp.UnknownTags, balance.Backlog{Bytes: log.PendingUploadBytes(), Only: skips})
+		}
 		if f := b.Replicas().Remote().Findings(r); f.Any() {
 			extension.RemoteFindings.SetJSON(&rp.UnknownTags, f)
 		}

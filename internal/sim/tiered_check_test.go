@@ -79,7 +79,7 @@ func (b *linkedBatch) from(offset kafka.Offset) (all []*linkedBatch) {
 // releaseUnwanted allows the deletion of all segments while tiering is off, or the topic is gone.
 func (m *tiering) releaseUnwanted() {
 	isKept := kept.Has(m.image(), m.id.TopicID) && m.image().TopicByID(m.id.TopicID) == nil
-	if remote.ModeOf(m.image(), tieredTopic) != storage.TierOn && !isKept && !m.forgotConfigs {
+	if remote.ModeOf(m.image(), tieredTopic) != storage.TierOn && !isKept && !m.forgotConfigs && !m.keepsAll {
 		m.lastOff = m.image().Provenance().Offset
 		for _, s := range m.segments() {
 			epoch := s.Epochs[len(s.Epochs)-1].Epoch
@@ -116,7 +116,10 @@ func (m *tiering) checkCatalog(before, after *tiered.Segment) {
 	}
 	deleted := before.State == tiered.CopyFinished && after.State == tiered.DeleteStarted
 	for _, uploaded := range m.tier.uploads[before.ID] {
-		if b := m.known(uploaded); deleted && !m.finished(&m.tier.listed, b) {
+		b := m.known(uploaded)
+		if deleted && m.keepsAll && b.LastOffset() >= m.expired {
+			m.checkAllHave(b)
+		} else if deleted && !m.finished(&m.tier.listed, b) {
 			require(m.isReleased(b), "T4: offset %d goes with %+v", b.LastOffset(), before)
 			require(b.dropped <= m.lastOff || b.LastOffset() < m.given, "T4: offset %d goes, although it was local when tiering came on again", b.LastOffset())
 		}
@@ -132,6 +135,7 @@ func (m *tiering) check(n *raftNode) {
 	log, was := r.Log(), m.seen[n]
 	m.learnMarkers(log)
 	now := logMarks{log, log.Revision(), log.LogStartOffset(), log.LocalStartOffset(), log.EndOffset(), m.last(log)}
+	m.excuseRepair(n, was, log)
 	require(log.Damage() == nil || n.hadFault(log.Partition()), "T6: a broker without a fault finds damage")
 	if now.start > m.expired {
 		m.expired = max(m.expired, m.retained(was.last.from(m.expired), log.Config()))

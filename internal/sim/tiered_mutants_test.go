@@ -5,6 +5,7 @@ func tieredMutants(caughtBy mutantAdder) {
 		view      = "partition/tiered/view.go"
 		history   = "partition/tiered/history.go"
 		retention = "partition/tiered/retention.go"
+		ending    = "partition/tiered/ending.go"
 		tier      = "partition/storage/tier.go"
 		local     = "partition/storage/tier_upload.go"
 		upload    = "partition/remote/upload.go"
@@ -35,7 +36,6 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
 	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.Tier().HasRemoteOnly() {", "if false {")
 	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
-	f("follower-off", "only a leader gives up the remote records", tier, "!leads && t.HasRemoteOnly()", "false")
 
 	f = caughtBy(tieredEnding((*tiering).abortAcrossTiers))
 	f("snapshot", "a missing snapshot is rebuilt", "partition/storage/snapshots.go", "v.segments[i].Base)", "base)")
@@ -74,7 +74,21 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")
 
 	f = caughtBy(tieredEnding((*tiering).forgetConfigs))
-	f("forgotten-key", "remote records outlast a forgotten config", tier, "(mode == TierOff || mode == TierDeleted)", "mode != TierOn")
+	f("forgotten-key", "remote records outlast a forgotten config", "node/assembly/topics.go", "case log.Tier.Mode == storage.TierOff && image.Provenance().Epoch > raft.RecoveryEpochStep/2:",
+		"case log.Tier.Mode == storage.TierOff && image.Provenance().Epoch > raft.RecoveryEpochStep/2 && false:")
+
+	f = caughtBy(tieredEnding((*tiering).endWithReplicaDown))
+	f("awaited", "the objects wait for every replica", sweep, "!s.awaitsReplicasLocked(image, p)", "true")
+	f("silent", "the log start waits for every replica", ending, "case allReported && rs.lowest", "case rs.lowest")
+
+	f = caughtBy(tieredEnding((*tiering).endAfterLosingFullCopy))
+	f("lowest", "the lowest local start outlasts its disk", ending, "min(e.reports.lowest, report.LocalStart)", "report.LocalStart")
+
+	f = caughtBy(tieredEnding((*tiering).endUnderKafka))
+	f("peers", "records without objects come from the other replicas", ending, "case len(v.Within(m.Start, m.LocalStart)) == 0:", "case false:")
+
+	f = caughtBy(tieredEnding((*tiering).endAfterResumedUploads))
+	f("withdrawn", "new uploads withdraw the reports", ending, "e.reports = Reports{}", "")
 
 	tieredLossMutants(caughtBy)
 }

@@ -276,7 +276,7 @@ func (k catalogClient) Append(_ context.Context, _ int32, value []byte) (offset 
 		}
 		k.changed(before, after)
 	}
-	if r.State == tiered.DeleteStarted {
+	if r.State == tiered.DeleteStarted && r.ID != tiered.ReportID {
 		require(!k.held, "T4: a deletion begins while the metadata may be too old")
 		if k.slowDeletions && k.listed.Segment(r.Partition, r.ID) != nil {
 			k.late = append(k.late, commit)

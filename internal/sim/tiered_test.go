@@ -42,6 +42,8 @@ type tiering struct {
 	stormy        bool
 	unclean       bool // elections may lose records
 	forgotConfigs bool
+	// keepsAll is set once the operator has seen that the leader has all records on its disk.
+	keepsAll bool
 	tierOracle
 }
 

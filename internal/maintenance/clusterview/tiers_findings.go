@@ -36,6 +36,9 @@ func (v *View) remoteNotices() (all notices) {
 		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. "+
 			"If the partition has started empty, stop its producers at once, and run "+tieredCommand("resume")+". "+
 			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
+	all.add(v.endings(), "Partitions that keep their remote records although tiering is off",
+		"The objects go when every replica is in sync, and has the records on its disk. That needs Highwater with the settings for tiered storage on each replica's broker, "+
+			"and remote.log.delete.on.disable=true. Start or reassign a replica that is down. To give the records up instead, run highwater delete-records with the end of the uploads.")
 	var offline []string
 	for _, p := range v.Partitions {
 		if p.Leader == kafka.NoBroker && v.Tiered(p.ID.Topic) {
@@ -46,6 +49,29 @@ func (v *View) remoteNotices() (all notices) {
 		"If a broker has a new disk, first try to mount the old one again. "+
 			"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
 	return all
+}
+
+// endings says what the end of tiering waits for.
+func (v *View) endings() (names []string) {
+	for _, p := range v.Partitions {
+		ofLeader := v.remoteFindings(p, p.Leader)
+		for _, id := range ofLeader.Awaited {
+			names = append(names, fmt.Sprintf("%v for broker %d (%s; the uploads end at offset %d)", p.ID, id, v.whyAwaited(p, id), ofLeader.UploadedEnd))
+		}
+	}
+	return names
+}
+
+func (v *View) whyAwaited(p safety.Partition, id kafka.BrokerID) string {
+	switch f := v.remoteFindings(p, id); {
+	case !slices.Contains(p.ISR, id):
+		return "not in sync"
+	case f.CannotCopyBack != "":
+		return fmt.Sprintf("it can't copy the offsets %v: %s", f.NotCopiedBack, f.CannotCopyBack)
+	case len(f.NotCopiedBack) > 0:
+		return fmt.Sprintf("it lacks the offsets %v", f.NotCopiedBack)
+	}
+	return "it has not confirmed its records"
 }
 
 // skipAdvice names the command that gives up the first missing range.

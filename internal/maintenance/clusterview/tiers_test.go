@@ -1,6 +1,7 @@
 package clusterview
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -86,6 +87,19 @@ func TestRemoteFindings(t *testing.T) {
 	f(tiered.Findings{Missing: offsets}, "neither", replica)
 	f(tiered.Findings{Unverified: offsets}, "fails to confirm", replica)
 	f(tiered.Findings{Diverged: offsets}, "leader lacks", replica)
+
+	ending := tiered.Findings{Awaited: []kafka.BrokerID{1}, UploadedEnd: 120}
+	waits := func(why string) {
+		t.Helper()
+		f(ending, "although tiering is off", fmt.Sprintf("a-0 for broker %d (%s; the uploads end at offset 120)", ending.Awaited[0], why))
+	}
+	waits("it has not confirmed its records")
+	ending.NotCopiedBack = offsets
+	waits("it lacks the offsets 50-99")
+	ending.CannotCopyBack = "no space"
+	waits("it can't copy the offsets 50-99: no space")
+	ending.Awaited[0] = 9
+	waits("not in sync")
 }
 
 func TestMoveKeepsTheLastCopy(t *testing.T) {

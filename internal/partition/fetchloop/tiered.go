@@ -26,7 +26,7 @@ func (c *Copier) skips(p *partition, q *wire.FetchPartitionResponse) bool {
 }
 
 func (c *Copier) skipsUploaded(p *partition) bool {
-	return p.asked.Offset == p.asked.LogStart && !p.copiesAll && p.replica.Log().Tier().On() && c.opts.SkipUploaded != nil && c.opts.SkipUploaded()
+	return p.asked.Offset == p.asked.LogStart && !p.copiesAll && p.replica.Log().Config().Tier.Copies() && c.opts.SkipUploaded != nil && c.opts.SkipUploaded()
 }
 
 // skipRemote lets followers continue after their leader's remote records.
@@ -122,7 +122,7 @@ func (c *Copier) recordsBefore(ask Ask, ps []*partition, of map[kafka.TopicIDPar
 }
 
 // readableStart returns the log start offset to report. Once tiering is off, the leader must not
-// send consumers here for records that were only remote.
+// send consumers here for remote records, because Kafka deletes those at once.
 func (p *partition) readableStart(at replica.Position) kafka.Offset {
 	if log := p.replica.Log(); log.Tier().HasRemoteOnly() && log.Config().Tier.Mode != storage.TierOn {
 		return log.LocalStartOffset()

@@ -88,6 +88,7 @@ type task struct {
 	forking           bool
 	confirmations     confirmations
 	losses            losses
+	ending            ending
 	comparison        *comparison // may be nil
 	findings          tiered.Findings
 	prefixFailure     prefixFailure

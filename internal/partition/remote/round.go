@@ -46,9 +46,12 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 	for i, t := range tasks {
 		if log := t.replica.Log(); log.Config().Tier != configs[i] {
 			m.Wake() // a sweep may have been announced in between
-		} else if log.Tier().On() && log.Err() == nil {
-			m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t, goesOn[i]))
-			m.noteFindings(t)
+		} else if log.Err() == nil {
+			m.warn("could not end the tiering of a partition; retrying", t.id, m.tendEnding(ctx, t))
+			if log.Tier().On() {
+				m.warn("could not apply retention to a tiered partition", t.id, m.upkeep(ctx, t, goesOn[i]))
+				m.noteFindings(t)
+			}
 		}
 	}
 	s.beginSweep()
@@ -95,7 +98,9 @@ func (m *Manager) upkeep(ctx context.Context, t *task, goesOn bool) error {
 	if m.mustReplace(t, k, leads) || nextIsDue {
 		m.beginUpload(t)
 	}
-	if leads && goesOn && m.forksRecorded(t, k, epoch) {
+	// Retention passes deleted segments. Once tiering is off, other replicas may still have those.
+	awaitsRepair := k.log.Tier().Ending() && k.Covered(k.Start) < k.LocalStart
+	if leads && goesOn && !awaitsRepair && m.forksRecorded(t, k, epoch) {
 		m.expire(t, k, epoch, backlog.Bytes)
 	}
 	if leads && k.log.Config().Tier.Mode == storage.TierUnknown && k.log.Tier().HasRemoteOnly() {
@@ -104,7 +109,11 @@ func (m *Manager) upkeep(ctx context.Context, t *task, goesOn bool) error {
 	if err := m.restoreMissedEpochs(k); err != nil {
 		return err
 	}
-	deleted, err := k.log.Tier().DeleteUploaded(m.confirm(t, k, leads), k.revision, now)
+	confirmed := m.confirm(t, k, leads)
+	if m.reports(t.id).Any() { // they promise that the records stay
+		return nil
+	}
+	deleted, err := k.log.Tier().DeleteUploaded(confirmed, k.revision, now)
 	for _, s := range deleted {
 		m.o.Info("deleted local copy of segment", "partition", t.id.String(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
 	}

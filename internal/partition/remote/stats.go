@@ -157,7 +157,11 @@ func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.tasks[r]; t != nil {
-		f := t.findings
+		var f tiered.Findings
+		if t.replica.Log().Tier().On() { // or no round renews them
+			f = t.findings
+		}
+		t.endingLocked(&f)
 		f.Ahead, f.EmptyButStored = t.heldLocked()
 		if failure := t.prefixFailure; m.o.Now().Sub(failure.at).Abs() < keepTime {
 			f.CannotFollow = failure.text

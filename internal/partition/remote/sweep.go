@@ -11,6 +11,8 @@ package remote
 // of a segment that is about to go. So a sweep first announces itself in the catalogue, which dooms
 // the segments. It deletes them if tiering is still off afterwards. A replica that sees it on
 // again, and then reads the catalogue, can't miss the announcement.
+//
+// While the topic exists, a sweep also waits for its replicas; see tiered/ending.go.
 
 import (
 	"context"
@@ -119,7 +121,12 @@ func (s *shard) noteLocked(image *metadata.Image, p tiered.Partition) {
 // nobody has deleted. So this broker must have seen the topic since the last recovery.
 func (s *shard) dueLocked(image *metadata.Image, p tiered.Partition) bool {
 	s.noteLocked(image, p)
-	return s.m.unwanted(image, p) && image.Provenance().Epoch-s.seen[p.Key()] <= s.m.o.RecoveryEpochStep/2
+	return s.m.unwanted(image, p) && !s.awaitsReplicasLocked(image, p) && image.Provenance().Epoch-s.seen[p.Key()] <= s.m.o.RecoveryEpochStep/2
+}
+
+func (s *shard) awaitsReplicasLocked(image *metadata.Image, p tiered.Partition) bool {
+	state, _ := stateOf(image, p)
+	return len(s.catalog.Reports(p).Awaited(s.catalog.List(p), state.Replicas, state.PartitionEpoch)) > 0
 }
 
 // candidates returns the segments of each partition that this broker should sweep.

@@ -155,7 +155,6 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 				config = &c
 			}
 			r.inheritFromKept(now, restoration, &p)
-			r.giveUpIfOff(config.Log.Tier.Mode)
 			r.Lead(now, state, config.MinISR)
 		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
 			r.Follow(state)
@@ -196,6 +195,10 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 			}
 		}
 		log.SetConfig(c.Log)
+		log.Tier().UnmarkIfEnded()
+		if s.opts.Remote == nil && log.Tier().Ending() {
+			_ = s.RepairRemoteOnly(now, log) // an error takes the directory offline
+		}
 	}
 	r := &Replica{set: s, partition: tp, topicID: t.ID}
 	if s.opts.Detach != nil {

@@ -4,6 +4,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -30,6 +31,8 @@ type Remote interface {
 	Findings(r *Replica) tiered.Findings
 	// SkipLost looks for lost remote records, or gives them up.
 	SkipLost(r *Replica, q tiered.Skip) tiered.Loss
+	// Wake must be called when the settings for tiered storage of a log have changed.
+	Wake()
 }
 
 // NoDownload in ReadRequest.Download says that the response has enough remote records.
@@ -108,6 +111,8 @@ func (noRemote) Prefix(q PrefixQuery) (_ *storage.Prefix, err error) {
 
 func (noRemote) Findings(*Replica) tiered.Findings { return tiered.Findings{} }
 
+func (noRemote) Wake() {}
+
 func (noRemote) SkipLost(*Replica, tiered.Skip) tiered.Loss {
 	return tiered.Loss{Error: "it lacks remote.log.storage.system.enable=true"}
 }
@@ -166,13 +171,16 @@ func (r *Replica) AdvanceStart(epoch kafka.LeaderEpoch, to kafka.Offset) error {
 	})
 }
 
-// giveUpIfOff prepares the log for leading. The mode may be newer than its configuration.
-func (r *Replica) giveUpIfOff(mode storage.TierMode) {
-	if r.Log().Tier().HasRemoteOnly() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.Log().Tier().GiveUpIfOff(mode, true)
+// RepairRemoteOnly is for a log whose tiering is off, and that can't get its remote records from
+// the store. A repair then takes them from the other replicas.
+func (s *Set) RepairRemoteOnly(now time.Time, log *storage.Log) error {
+	first, last := log.LogStartOffset(), log.LocalStartOffset()-1
+	err := log.Tier().DeclareMissing(now)
+	if err == nil {
+		s.opts.Note("tiering is off, and this replica can't get its oldest records from remote storage", log.Partition(),
+			fmt.Errorf("it copies the offsets %d to %d from the other replicas, as far as they have them", first, last))
 	}
+	return err
 }
 
 // FindPrefix completes a query with what this replica knows, and passes it to Remote.Prefix.
@@ -186,9 +194,6 @@ func (r *Replica) StartAfter(now time.Time, p Position, prefix *storage.Prefix) 
 	return r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if !r.isAt(p) {
 			return ErrSuperseded
-		}
-		if mode := log.Config().Tier.Mode; mode != storage.TierOn && mode != storage.TierUnknown {
-			return kerr.OffsetMovedToTieredStorage // one of the two brokers has older metadata
 		}
 		return log.Tier().StartAfter(prefix, now)
 	})

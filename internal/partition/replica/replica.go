@@ -334,8 +334,11 @@ func (r *Replica) applyConfig(now time.Time, c *TopicConfig) {
 func (r *Replica) configure(c storage.Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.Log().Config().Tier != c.Tier {
+		defer r.set.Remote().Wake()
+	}
 	r.Log().SetConfig(c)
-	r.Log().Tier().GiveUpIfOff(c.Tier.Mode, r.role.Load().leads)
+	r.Log().Tier().UnmarkIfEnded()
 	if r.move != nil {
 		r.move.log.SetConfig(c)
 	}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // TierConfig has a topic's settings for tiered storage. In the limits, -1 means none.
@@ -60,42 +59,15 @@ func (l *Log) Tier() Tier { return Tier{l, &l.uploaded} }
 // ErrRemote is the answer to a read between the log start and the local start.
 var ErrRemote = errors.New("the offset is only in remote storage")
 
-// On reports whether the log is tiered. If the metadata may have forgotten that, the log's remote
-// records say so.
+// On reports whether the log is tiered. Whatever the metadata says, it is for as long as it has
+// records that are only remote.
 func (t Tier) On() bool {
-	mode := t.log.config.Load().Tier.Mode
-	if mode == TierUnknown {
-		return t.log.view.Load() != nil && t.HasRemoteOnly()
-	}
-	return mode == TierOn
+	return t.log.config.Load().Tier.Mode == TierOn || t.log.view.Load() != nil && t.HasRemoteOnly()
 }
 
 // HasRemoteOnly reports whether the log starts with records that aren't on this disk.
 func (t Tier) HasRemoteOnly() bool {
 	return t.log.tier.marked.Load() && t.log.view.Load().segments[0].Base > t.log.start.Load()
-}
-
-// GiveUpIfOff lets a leader start at its first segment if tiering is off. A follower waits for its
-// leader's log start: that may have kept more, and upload it again. An error fails the log.
-func (t Tier) GiveUpIfOff(mode TierMode, leads bool) {
-	if l := t.log; l.tier.marked.Load() && (mode == TierOff || mode == TierDeleted) {
-		l.flushing.Lock()
-		defer l.flushing.Unlock()
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		awaitsLeader := !leads && t.HasRemoteOnly()
-		if l.writableLocked() != nil || awaitsLeader {
-			return
-		}
-		l.advanceStartLocked(l.LocalStartOffset())
-		err := l.epochs.write(l.fs, l.path, math.MaxInt64)
-		if err == nil {
-			err = l.tier.unmark()
-		}
-		if err != nil && !vfs.NoSpace(err) {
-			_ = l.fail(err)
-		}
-	}
 }
 
 // mayBeTiered reports whether the records below the first segment may have been uploaded.

@@ -24,6 +24,7 @@ type entries struct {
 	partition Partition
 	segments  map[kafka.UUID]*Segment
 	deleted   map[kafka.LeaderEpoch]kafka.Offset
+	reports   Reports
 	listing   *Listing // nil after a change
 }
 
@@ -52,6 +53,8 @@ func (c *Catalog) Apply(r Record) {
 		}
 	case r.ID == ForkID:
 		c.applyFork(&r)
+	case r.ID == ReportID:
+		c.applyReport(&r)
 	case r.ID == SweepID:
 		if e := c.partitions[r.Partition.Key()]; e != nil {
 			for id, s := range e.segments { // any order

@@ -27,11 +27,18 @@ type Findings struct {
 	EmptyButStored bool   `json:"emptyButStored,omitempty"`
 	// CannotFollow is the error that keeps a follower from going on after the remote records.
 	CannotFollow string `json:"cannotFollow,omitempty"`
+	// When tiering is off, the leader names the replicas for which the objects stay, and where the
+	// uploads end. Each replica names the records that its disk lacks, and why it can't copy them.
+	Awaited        []kafka.BrokerID `json:"awaited,omitempty"`
+	UploadedEnd    kafka.Offset     `json:"uploadedEnd,omitempty"`
+	NotCopiedBack  Ranges           `json:"notCopiedBack,omitempty"`
+	CannotCopyBack string           `json:"cannotCopyBack,omitempty"`
 }
 
 // Any reports whether anything is wrong.
 func (f *Findings) Any() bool {
-	return f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+	ending := len(f.Awaited)+len(f.NotCopiedBack) > 0
+	return ending || f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
 }
 
 // Ranges are ascending ranges of offsets.

@@ -19,7 +19,16 @@ func TestFormats(t *testing.T) {
 			},
 			MakeValid: func(n *forkNote) { n.Fork.State = ForkReleased },
 		}.Format(),
-		"states of a fork": pin.Text(fmt.Sprintf("%d", []ForkState{NotForked, ForkKept, ForkReleased})),
-		"special ids":      pin.Text(fmt.Sprint(ForkID, SweepID, SignID(kafka.UUID{1}, "cluster"))),
+		"report of a replica": pin.Codec[Report]{
+			Encode: func(r Report) []byte { return ReportRecord(Partition{}, r).Custom },
+			Decode: func(b []byte) (r Report, err error) {
+				_, err = binary.Decode(b, binary.BigEndian, &r)
+				return r, err
+			},
+			MakeValid: func(r *Report) { r.State = Whole },
+		}.Format(),
+		"states and id of a report": pin.Text(fmt.Sprintf("%d %v", []ReportState{Uploading, Paused, Lacking, Whole}, ReportID)),
+		"states of a fork":          pin.Text(fmt.Sprintf("%d", []ForkState{NotForked, ForkKept, ForkReleased})),
+		"special ids":               pin.Text(fmt.Sprint(ForkID, SweepID, SignID(kafka.UUID{1}, "cluster"))),
 	})
 }

@@ -32,8 +32,8 @@ type partition struct {
 	schedule
 	// problem says why the last request failed. behind says why the run has stopped waiting for it.
 	problem, behind string
-	// stuckSince is the time of the first failure since the copy has grown or caught up, or zero. An
-	// answer alone doesn't clear it: the proof after a failure asks for a batch that can be read.
+	// stuckSince is the time of the first failure since the copy has grown or caught up, or zero.
+	// An answer alone doesn't clear it: the proof after a failure asks for a readable batch.
 	stuckSince time.Time
 	wasBehind  bool // so the next wait ends at its first problem
 	unread     bool // it is behind because its requests fail, or bring nothing

@@ -1,0 +1,251 @@
+package remote
+
+// This file ends the tiering of a partition; tiered/ending.go has the rules.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// ending is the state of a task whose tiering ends. Manager.mu guards it.
+type ending struct {
+	reporting, copying bool
+	awaited            []kafka.BrokerID // only a leader notes them
+	uploadedEnd        kafka.Offset     // or 0, if none are awaited
+	failure            string           // of the last attempt to copy a segment back
+}
+
+// tendEnding does a round's work for a replica whose uploads have stopped, or have begun again.
+func (m *Manager) tendEnding(ctx context.Context, t *task) error {
+	log := t.replica.Log()
+	log.Tier().UnmarkIfEnded()
+	if _, due := m.dueReport(t); due {
+		m.beginReport(t)
+	}
+	p, exists := stateOf(m.o.Replicas().Image(), t.id)
+	m.noteAwaited(t, p)
+	if !exists || !log.Tier().Ending() {
+		m.locked(func() { t.ending.failure = "" })
+		return nil
+	}
+	k, err := m.lookWhole(ctx, log)
+	if err != nil || !log.Tier().Ending() {
+		return err
+	}
+	epoch, leads := t.leading()
+	switch step, start := k.NextEndStep(k.Marks, m.reports(t.id), p.Replicas, p.PartitionEpoch); {
+	case step == tiered.MoveStart && leads:
+		if t.replica.AdvanceStart(epoch, start) == nil {
+			m.o.Info("tiering is off; gave up the remote records that no replica had", "partition", t.id.String(), "from", k.Start, "logStartOffset", start)
+		}
+		m.Wake()
+	case step == tiered.CopyBack:
+		m.beginEndStep(t, func(ctx context.Context) error { return m.copyBack(ctx, k) })
+	case step == tiered.AwaitObjects:
+		failure := fmt.Sprintf("the store lacks the offsets %v, and no replica has all records", k.Unavailable(k.Marks))
+		m.locked(func() { t.ending.failure = failure })
+	case step == tiered.AskReplicas && !t.replica.Lags(): // or its leader may have a later log start
+		m.beginEndStep(t, func(ctx context.Context) error { return m.askReplicas(ctx, k) })
+	}
+	return nil
+}
+
+func stateOf(image *metadata.Image, id tiered.Partition) (metadata.Partition, bool) {
+	if t := image.TopicByID(id.TopicID); t != nil {
+		return t.Partition(id.Index)
+	}
+	return metadata.Partition{}, false
+}
+
+func (m *Manager) reports(id tiered.Partition) (rs tiered.Reports) {
+	s := m.shardOf(id)
+	s.locked(func() { rs = s.catalog.Reports(id) })
+	return rs
+}
+
+// dueReport returns what a replica has to report now, if the catalogue lacks that.
+func (m *Manager) dueReport(t *task) (r tiered.Report, due bool) {
+	// The metadata comes first. A log that is emptied after it gets another partition epoch.
+	p, exists := stateOf(m.o.Replicas().Image(), t.id)
+	log := t.replica.Log()
+	listing, err := m.shardOf(t.id).list(t.id)
+	if err != nil || !exists || t.replica.Stopped() || log.Err() != nil {
+		return r, false
+	}
+	c := log.Config().Tier
+	if c.Copies() {
+		return r, m.reports(t.id).Lacks(m.o.ID, r)
+	}
+	// A replica outside of the ISR may have the first records, but not the later ones.
+	if len(listing.Segments) == 0 || !p.InISR(m.o.ID) || c.Mode == storage.TierUnknown {
+		return r, false
+	}
+	r = tiered.Report{State: tiered.Whole, PartitionEpoch: p.PartitionEpoch, Start: log.LogStartOffset(), LocalStart: log.LocalStartOffset()}
+	switch {
+	case c.Mode == storage.TierOn:
+		r.State = tiered.Paused
+	case r.LocalStart > r.Start, lacksUploaded(log, listing.UploadedEnd()):
+		r.State = tiered.Lacking
+	}
+	return r, m.reports(t.id).Lacks(m.o.ID, r)
+}
+
+// lacksUploaded reports whether a log is known to have lost records below the end of the uploads.
+func lacksUploaded(log *storage.Log, end kafka.Offset) bool {
+	lostEnd := log.Health().MissingEnd() > 0 && log.EndOffset() < end
+	return lostEnd || slices.ContainsFunc(log.Damage(), func(d segment.Damage) bool {
+		return d.Kind != segment.Gap && d.First < end && d.End > log.LogStartOffset()
+	})
+}
+
+// beginReport waits for current metadata. With older configs, a broker would withdraw the reports
+// of the others.
+func (m *Manager) beginReport(t *task) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t.ending.reporting {
+		return
+	}
+	t.ending.reporting = true
+	m.deleters.add(func(ctx context.Context) {
+		defer m.locked(func() { t.ending.reporting = false })
+		err := m.o.AwaitMetadata(ctx)
+		if r, due := m.dueReport(t); err == nil && due {
+			record := tiered.ReportRecord(t.id, r)
+			_, err = m.shardOf(t.id).write(ctx, record, record.State)
+			m.Wake()
+		}
+		m.warn("could not report to the catalogue which records this replica has; retrying", t.id, err)
+	})
+}
+
+// noteAwaited lets a leader say for which replicas the objects stay.
+func (m *Manager) noteAwaited(t *task, p metadata.Partition) {
+	var awaited []kafka.BrokerID
+	var end kafka.Offset
+	listing, err := m.shardOf(t.id).list(t.id)
+	leads, _ := t.replica.Leads()
+	log := t.replica.Log()
+	off := log.Config().Tier.Mode == storage.TierDeleted || log.Tier().Ending()
+	if off && leads && err == nil && len(listing.Segments) > 0 {
+		rs := m.reports(t.id)
+		awaited = rs.Awaited(listing, p.Replicas, p.PartitionEpoch)
+		if silent := rs.Silent(awaited); len(silent) > 0 { // the others wait for these
+			awaited = silent
+		}
+	}
+	if len(awaited) > 0 {
+		end = listing.UploadedEnd()
+	}
+	changed := false
+	m.locked(func() {
+		changed = !slices.Equal(t.ending.awaited, awaited)
+		t.ending.awaited, t.ending.uploadedEnd = awaited, end
+	})
+	if changed && len(awaited) > 0 {
+		m.o.Info("tiering is off; keeping the remote records until these replicas have them", "partition", t.id.String(), "brokers", fmt.Sprint(awaited))
+	}
+}
+
+func (m *Manager) beginEndStep(t *task, step func(context.Context) error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t.ending.copying {
+		return
+	}
+	t.ending.copying = true
+	m.copiers.add(func(ctx context.Context) {
+		err, failure := step(ctx), ""
+		if err == nil || errors.Is(err, errOverQuota) {
+			m.Wake()
+		} else if !superseded(err) {
+			failure = err.Error()
+			m.warn("could not copy records back from remote storage; retrying", t.id, err)
+		}
+		m.locked(func() { t.ending.copying, t.ending.failure = false, failure })
+	})
+}
+
+// askReplicas first asks the store again, because a bad download also makes a segment count as
+// missing.
+func (m *Manager) askReplicas(ctx context.Context, k *outlook) error {
+	const attempts = 3 // a guess
+	if unreadable := k.Unreadable(k.Start, k.LocalStart); len(unreadable) > 0 {
+		for range attempts {
+			if err := m.verify(ctx, unreadable[0].Segment); err == nil || !isAnswer(err) {
+				return err
+			}
+		}
+	}
+	if err := k.unchanged(); err != nil {
+		return err
+	}
+	return m.o.Replicas().RepairRemoteOnly(m.o.Now(), k.log)
+}
+
+var errOverQuota = errors.New("remote.log.manager.fetch.max.bytes.per.second is reached")
+
+// copyBack puts the last remote segment below the local start into a log.
+func (m *Manager) copyBack(ctx context.Context, k *outlook) error {
+	span, _ := k.Find(k.LocalStart - 1)
+	if m.fetchQuota.take(&m.o, int64(span.Size)) > 0 {
+		return errOverQuota
+	}
+	from := max(span.From, k.Start)
+	var producers []logfile.SnapshotEntry
+	var err error
+	if from > k.Start {
+		producers, err = m.source.producers(ctx, tiered.NewView(k.Listing, tiered.History{Epochs: k.epochs.Epochs, End: from}))
+	}
+	if err != nil {
+		return err
+	}
+	p, err := k.log.Tier().BeginPrepend(from, producers, int64(span.Size), k.revision)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	m.meters.count(k.id, FetchRequests, 1)
+	var addErr error
+	var bytes int64
+	next := from
+	err = m.source.scan(ctx, span.Segment, from, func(b record.Batch, _ int64) bool {
+		if b.BaseOffset() >= k.LocalStart {
+			return false
+		}
+		addErr, next, bytes = p.Add(b), b.NextOffset(), bytes+int64(len(b))
+		return addErr == nil && next < k.LocalStart
+	})
+	m.meters.count(k.id, FetchBytes, bytes)
+	if err != nil {
+		m.meters.count(k.id, FetchErrors, 1)
+		m.noteDamage(span.Segment, next, err)
+	}
+	if err = cmp.Or(err, addErr); err == nil {
+		err = p.Commit(span.EventTime)
+	}
+	if err == nil {
+		m.o.Info("copied records back from remote storage", "partition", k.id.String(), "baseOffset", from, "lastOffset", k.LocalStart-1)
+	}
+	return err
+}
+
+// endingLocked adds what the end of tiering waits for to the findings of a task.
+func (t *task) endingLocked(f *tiered.Findings) {
+	f.Awaited, f.UploadedEnd = t.ending.awaited, t.ending.uploadedEnd
+	if log := t.replica.Log(); log.Tier().Ending() {
+		f.NotCopiedBack = tiered.Ranges{{First: log.LogStartOffset(), Last: log.LocalStartOffset() - 1}}
+		f.CannotCopyBack = t.ending.failure
+	}
+}
