@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -49,6 +50,7 @@ func newCrew(b *bank) *crew {
 		Image: b.set.Image, Config: b.world.Config, Replica: b.set.LookupID, Now: func() time.Time { return b.now }, MaxSessions: 2,
 		Coordinator: func(kind kmsg.Key, it share.Item, done func(share.Item)) { done(c.state(kind, it)) },
 		DeadLetters: c.deadLetters,
+		Log:         slog.New(slog.DiscardHandler),
 		After: func(d time.Duration, f func()) func() bool {
 			if d == 0 {
 				f()

@@ -122,4 +122,5 @@ func (c *coordinators) stop() {
 	c.deadLetters.Close()
 	c.shareStates.Close()
 	c.shares.Stop()
+	c.sharing.FlushLog()
 }

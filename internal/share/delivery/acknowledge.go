@@ -125,9 +125,19 @@ func (p *Partition) settle(s *span, rules Rules, kind int8) {
 	case kind != Gap && rules.DeadLetters:
 		p.set(s, share.Archiving)
 		s.rejected = kind == Reject
+	case kind == Release:
+		p.set(s, share.Archived)
+		p.dropped = append(p.dropped, s.Batch)
 	default:
 		p.set(s, share.Archived)
 	}
+}
+
+// TakeDropped returns the records that have reached the delivery limit without a dead letter queue,
+// and forgets them. It doesn't wait for their write, which can succeed without an answer.
+func (p *Partition) TakeDropped() (dropped []share.Batch) {
+	dropped, p.dropped = p.dropped, nil
+	return dropped
 }
 
 // ReleaseMember releases the records of a member whose session has ended.

@@ -10,6 +10,7 @@
 //	Q1  A record is delivered until it is accepted, rejected, deleted or at the delivery limit.
 //	Q2  Only one member at a time holds a record.
 //	Q3  A record is not delivered again after it was successfully accepted or rejected.
+//	Q4  A record that is dropped at the delivery limit is reported.
 //
 // The package is pure, and package sharing runs it. Start with partition.go.
 package delivery

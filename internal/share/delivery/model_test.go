@@ -41,9 +41,10 @@ type fate struct {
 	rejected bool  // a member has tried to reject it
 	final    bool  // one of these attempts has succeeded
 	copied   bool  // it is in the dead letter queue
+	reported bool  // by TakeDropped
 }
 
-// TestModel checks Q1 to Q3 in random histories with crashes and with lost, failed and late writes.
+// TestModel checks Q1 to Q4 in random histories with crashes and with lost, failed and late writes.
 func TestModel(t *testing.T) {
 	for seed := range uint64(1500) {
 		m := newModel(t, seed)
@@ -164,6 +165,12 @@ func (m *model) acknowledge(member string, a Ack) {
 }
 
 func (m *model) startWrite() {
+	for _, b := range m.p.TakeDropped() {
+		for at := b.First; at <= b.Last; at++ {
+			m.check(m.offsets[at].count == m.rules.DeliveryLimit && !m.rules.DeadLetters, "Q4: not at the limit", at)
+			m.offsets[at].reported = true
+		}
+	}
 	if change, ok := m.p.TakeWrite(); ok {
 		m.inFlight, m.sent, m.queued = &change, m.queued, nil
 	}
@@ -246,5 +253,6 @@ func (m *model) drain() {
 		f := m.offsets[at]
 		givenUp := (f.rejected || f.count == m.rules.DeliveryLimit) && f.copied == m.rules.DeadLetters
 		m.check(!f.visible || f.accepted || givenUp, "Q1: lost", at)
+		m.check(!f.visible || f.accepted || f.rejected || f.copied || f.reported, "Q4: dropped in silence", at)
 	}
 }

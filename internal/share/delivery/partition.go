@@ -18,6 +18,8 @@ type Partition struct {
 
 	changed bool // there is something to write
 	writing bool // a write is in flight
+
+	dropped []share.Batch // for TakeDropped
 }
 
 // Rules contains a group's settings. They may change between calls.

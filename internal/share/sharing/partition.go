@@ -108,6 +108,7 @@ func (p *Partition) step(f func(now time.Time)) (ran bool) {
 		write, idle bool
 		acks        []func(error)
 		letters     []delivery.DeadLetter
+		dropped     []share.Batch
 	)
 	p.locked(func() {
 		ran = p.ended == nil && p.state != nil
@@ -116,6 +117,7 @@ func (p *Partition) step(f func(now time.Time)) (ran bool) {
 		}
 		now := p.set.opts.Now()
 		f(now)
+		dropped = p.state.TakeDropped()
 		p.progress.note(now, p.state.StartOffset())
 		if change, write = p.state.TakeWrite(); write {
 			change.StateEpoch, acks, p.acks = p.stateEpoch, p.acks, nil
@@ -126,6 +128,9 @@ func (p *Partition) step(f func(now time.Time)) (ran bool) {
 		}
 		idle = !p.scheduleLocked(now) && !p.copying && !p.state.Writing()
 	})
+	if len(dropped) > 0 {
+		p.set.drops.add(p.group, p.at.Partition(), dropped)
+	}
 	if write {
 		p.write(change, acks)
 	}

@@ -2,6 +2,7 @@ package sharing
 
 import (
 	"cmp"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,7 @@ type Options struct {
 	After func(d time.Duration, f func()) (stop func() bool)
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
+	Log         *slog.Logger
 }
 
 // Set contains a broker's share sessions and share partitions. It is safe for concurrent use.
@@ -39,6 +41,7 @@ type Set struct {
 	// acknowledged counts records by type of acknowledgement.
 	acknowledged [delivery.Renew + 1]atomic.Int64
 	evictions    atomic.Int64
+	drops        dropLog
 
 	mu       sync.Mutex
 	groups   map[string]*group
@@ -52,7 +55,12 @@ type group struct {
 }
 
 // NewSet returns an empty Set.
-func NewSet(o Options) *Set { return &Set{opts: o, groups: map[string]*group{}} }
+func NewSet(o Options) *Set {
+	return &Set{opts: o, drops: dropLog{log: o.Log, after: o.After}, groups: map[string]*group{}}
+}
+
+// FlushLog logs the dropped records that wait for their line. Call it when the broker stops.
+func (s *Set) FlushLog() { s.drops.flush() }
 
 // Load returns a share partition that this broker leads. If necessary, it starts to load the state.
 // The group must have a session.

@@ -3,6 +3,7 @@ package sharing
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -38,6 +39,7 @@ type broker struct {
 	timer   func()
 	asked   share.State
 	pending func(share.Item)
+	log     strings.Builder
 }
 
 func newBroker(t *testing.T) *broker {
@@ -58,6 +60,7 @@ func newBroker(t *testing.T) *broker {
 	b.is(err, nil)
 	b.Set = NewSet(Options{
 		Image: replicas.Image, Config: func() *config.Broker { return c }, Replica: replicas.LookupID, MaxSessions: 2,
+		Log:         slog.New(slog.NewTextHandler(&b.log, nil)),
 		Now:         func() time.Time { return b.now },
 		Coordinator: func(_ kmsg.Key, it share.Item, done func(share.Item)) { b.asked, b.pending = it.State, done },
 		After: func(_ time.Duration, f func()) func() bool {
@@ -171,4 +174,47 @@ func TestPartitionEndsWithItsTopic(t *testing.T) {
 	if len(b.groups) > 0 {
 		t.Error("the group is still in memory")
 	}
+}
+
+// logs checks the new lines of the log, from their messages on.
+func (b *broker) logs(want ...string) {
+	b.t.Helper()
+	var got []string
+	for line := range strings.Lines(b.log.String()) {
+		_, rest, _ := strings.Cut(strings.TrimSpace(line), "level=WARN msg=")
+		got = append(got, rest)
+	}
+	b.log.Reset()
+	if !slices.Equal(got, want) {
+		b.t.Errorf("logged %q, want %q", got, want)
+	}
+}
+
+const dropMessage = `"share group dropped records at the delivery limit" `
+
+func TestDroppedRecordsAreLogged(t *testing.T) {
+	f := func(deliveries int16, end func(*broker), want ...string) {
+		t.Helper()
+		b := newBroker(t)
+		p, err := b.Load("g", orders)
+		b.is(err, nil)
+		b.pending(share.Item{State: share.State{Batches: []share.Batch{{Count: deliveries}}}})
+		b.acquires(p, alice, fmt.Sprint("0-0*", deliveries+1))
+		end(b)
+		b.logs(want...)
+	}
+	ack := func(kind int8) func(*broker) {
+		return func(b *broker) {
+			b.Acknowledge(alice, orders, b.Settings("g").Rules, []delivery.Ack{{Types: []int8{kind}}}, func(error) {})
+		}
+	}
+	const line = dropMessage + "group=g partition=orders-0 records=1 offsets=0"
+	f(4, ack(delivery.Release), line)
+	f(4, func(b *broker) { b.Close(alice) }, line)
+	f(4, func(b *broker) { b.Disconnected("a") }, line)
+	f(4, func(b *broker) { b.now = b.now.Add(time.Minute); b.timer() }, line)
+	f(7, ack(delivery.Release), line) // the limit has been lowered
+	f(3, ack(delivery.Release))
+	f(4, ack(delivery.Accept))
+	f(4, ack(delivery.Reject))
 }
