@@ -85,7 +85,7 @@ func Main(argv []string) int {
 	name := t.program()
 	e := &tool.Env{
 		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, stream{os.Stderr, signals}},
-		Context: signals.ctx, Stoppable: signals.stoppable, OnService: signals.service,
+		Context: signals.ctx, Stoppable: signals.stoppable, OnService: signals.service, WatchOutput: watchOutput,
 	}
 	if d := defaultsFor(t, argv); d.servers == "" {
 		e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/highwater/highwater/internal/cli/tool"
 )
 
@@ -60,6 +62,22 @@ func (s *signals) service() {
 	if !signal.Ignored(syscall.SIGHUP) { // by nohup
 		signal.Notify(s.received, syscall.SIGHUP)
 	}
+}
+
+// watchOutput is tool.Env.WatchOutput.
+func watchOutput(gone func()) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	go func() { // ends with the process
+		out := []unix.PollFd{{Fd: int32(syscall.Stdout)}} // errors and hang-ups are always reported
+		for {
+			if _, err := unix.Poll(out, -1); err != unix.EINTR {
+				break
+			}
+		}
+		if out[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0 {
+			gone()
+		}
+	}()
 }
 
 // hungUp reports whether SIGHUP has stopped the service.

@@ -30,8 +30,6 @@ type Subscription struct {
 	// Serial delays rebalances until the next call to Poll. Until then, this consumer still owns
 	// the partitions of the records returned by the previous call.
 	Serial bool
-	// Verdict, if set, makes the group a share group. It is how records are acknowledged.
-	Verdict kgo.AckStatus
 }
 
 // Consumer is a franz-go consumer that behaves like the Java client with the same properties.
@@ -56,9 +54,6 @@ type Consumer struct {
 	joining atomic.Bool
 	// abort ends all requests of the client. Closing it would wait for their retries.
 	abort context.CancelCauseFunc
-	// verdict is how a share group acknowledges the records in handled.
-	verdict kgo.AckStatus
-	handled []*kgo.Record
 }
 
 // NewConsumerConfig validates the properties of a consumer. The error is a *JavaError.
@@ -73,21 +68,11 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	if err != nil {
 		return nil, err
 	}
-	if err := conf.CheckGroupProtocol(); err != nil && s.Verdict == 0 {
+	if err := conf.CheckGroupProtocol(); err != nil {
 		return nil, ConfigException(err)
 	}
-	fail := func(err error) error {
-		var j *JavaError
-		if !errors.As(err, &j) {
-			j = IllegalArgument(err.Error())
-		}
-		text := "Failed to construct kafka consumer"
-		if s.Verdict != 0 {
-			text = "Failed to construct Kafka share consumer"
-		}
-		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: text, Inner: j}
-	}
-	c := &Consumer{Config: conf, Log: NewLog(log), begun: make(chan struct{}), verdict: s.Verdict}
+	fail := func(err error) error { return constructionError("Failed to construct kafka consumer", err) }
+	c := &Consumer{Config: conf, Log: NewLog(log), begun: make(chan struct{})}
 	c.begin = sync.OnceFunc(func() { close(c.begun) })
 	c.hook = newHook(conf, c.Log)
 	c.hook.lost = c.findCoordinator
@@ -123,18 +108,11 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 		} else {
 			opts = append(opts, kgo.ConsumeTopics(s.Topics...))
 		}
-		if s.Verdict == 0 {
-			opts = append(opts, kgo.ConsumeStartOffset(conf.Start()), kgo.ConsumeResetOffset(conf.Reset()))
-		}
+		opts = append(opts, kgo.ConsumeStartOffset(conf.Start()), kgo.ConsumeResetOffset(conf.Reset()))
 	}
-	var missing []string
-	if missing, c.failed = probe(ctx, connection, s.Topics); len(missing) > 0 {
-		c.Log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", c.hook.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
-	}
+	c.failed = c.hook.firstLook(ctx, connection, s.Topics)
 	c.InGroup = s.Assigned == nil && conf.Get("group.id") != ""
-	if s.Verdict != 0 {
-		opts = append(opts, c.shareOpts()...)
-	} else if c.InGroup {
+	if c.InGroup {
 		c.AutoCommit = conf.Bool("enable.auto.commit")
 		opts = append(opts, c.groupOpts()...)
 		if s.Serial {
@@ -150,9 +128,18 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	return c, nil
 }
 
+// constructionError returns the exception that a consumer's constructor throws because of err.
+func constructionError(text string, err error) error {
+	var j *JavaError
+	if !errors.As(err, &j) {
+		j = IllegalArgument(err.Error())
+	}
+	return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: text, Inner: j}
+}
+
 // OnBrokerWrite implements kgo.HookBrokerWrite.
 func (c *Consumer) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if k := kmsg.Key(key); k == kmsg.JoinGroup || k == kmsg.ConsumerGroupHeartbeat || k == kmsg.ShareGroupHeartbeat {
+	if k := kmsg.Key(key); k == kmsg.JoinGroup || k == kmsg.ConsumerGroupHeartbeat {
 		c.joining.Store(true)
 	}
 }
@@ -174,6 +161,15 @@ func (c *Consumer) findCoordinator(id int32) {
 	defer cancel()
 	// The broker probably won't respond, and the response doesn't matter.
 	_, _ = c.Client.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrApiVersionsRequest())
+}
+
+// firstLook warns of missing topics, and returns why the cluster rejects this client.
+func (h *connectionHook) firstLook(ctx context.Context, opts []kgo.Opt, topics []string) error {
+	missing, refused := probe(ctx, opts, topics)
+	if len(missing) > 0 {
+		h.log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", h.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
+	}
+	return refused
 }
 
 // probe checks which of the topics are missing and whether the cluster rejects this client. In
@@ -370,7 +366,6 @@ func (c *Consumer) Receive(ctx context.Context, timeout time.Duration) (*kgo.Rec
 // control records.
 func (c *Consumer) Poll(ctx context.Context, timeout time.Duration) error {
 	c.begin()
-	c.acknowledge()
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -481,8 +476,6 @@ func pollError(f kgo.FetchError) error {
 func (c *Consumer) Done(r *kgo.Record) {
 	if c.AutoCommit {
 		c.Client.MarkCommitRecords(r)
-	} else if c.verdict != 0 {
-		c.handled = append(c.handled, r)
 	}
 }
 
@@ -504,30 +497,8 @@ func (c *Consumer) CloseWithin(limit time.Duration) {
 		// If the commit fails, the next consumer reads these records again.
 		_ = c.Client.CommitMarkedOffsets(ctx)
 	}
-	if c.verdict != 0 {
-		c.acknowledge()
-		_ = c.Client.FlushAcks(ctx) // if it fails, the records are delivered again
-		c.Client.MarkAcks(kgo.AckRelease)
-	}
 	c.Client.AllowRebalance()
 	// If leaving fails, the coordinator removes this member after the session timeout.
 	_ = c.Client.LeaveGroupContext(ctx)
 	c.Client.Close()
-}
-
-func (c *Consumer) shareOpts() []kgo.Opt {
-	opts := []kgo.Opt{kgo.ShareGroup(c.Config.Get("group.id")), kgo.ShareMaxRecords(int32(c.Config.Int("max.poll.records")))}
-	if strings.EqualFold(c.Config.Get("share.acquire.mode"), "record_limit") {
-		opts = append(opts, kgo.ShareMaxRecordsStrict())
-	}
-	return opts
-}
-
-// acknowledge acknowledges the records passed to Done. It runs later than Done, so that their
-// output has been flushed.
-func (c *Consumer) acknowledge() {
-	for _, r := range c.handled {
-		r.Ack(c.verdict)
-	}
-	c.handled = nil
 }

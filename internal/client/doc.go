@@ -3,8 +3,9 @@
 //
 // Admin sends one request at a time to a broker, a controller or a coordinator; the admin_*.go
 // files contain the calls built on it. Links adds connections for asking all brokers at once.
-// Producer and Consumer behave like their Java namesakes. Errors are of type *JavaError where a
-// Java client would throw an exception. Package clientconf checks the properties.
+// Producer, Consumer and ShareConsumer behave like their Java namesakes. Errors are of type
+// *JavaError where a Java client would throw an exception. Package clientconf checks the
+// properties.
 //
 // Each client owns its goroutines, and Close ends them. Start reading at admin.go.
 package client

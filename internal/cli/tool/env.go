@@ -29,6 +29,8 @@ type Env struct {
 	Stoppable func()
 	// OnService prepares the process for BecomeService. It is nil if the tool shares its process.
 	OnService func()
+	// WatchOutput prepares it for WhileOutputIsRead, and is nil in the same case.
+	WatchOutput func(gone func())
 	// Local keeps the tool on the cluster that it names, even if that is a standby.
 	Local bool
 
@@ -76,11 +78,30 @@ func (e *Env) NewAdmin(props []client.Property) (*client.Admin, error) {
 
 // Flush writes out the buffered standard output.
 func (e *Env) Flush() {
+	// If the reader has gone away, SIGPIPE terminates most tools. Any other error will be reported
+	// by the next write.
+	_ = e.FlushOutput()
+}
+
+// FlushOutput is Flush for a tool that must know whether its output was written.
+func (e *Env) FlushOutput() error {
 	if f, ok := e.Stdout.(interface{ Flush() error }); ok {
-		// If the reader has gone away, SIGPIPE terminates any tool but a service. Any other error
-		// will be reported by the next write.
-		_ = f.Flush()
+		return f.Flush()
 	}
+	return nil
+}
+
+// ErrOutput means that standard output takes nothing more.
+var ErrOutput = errors.New("standard output can't be written")
+
+// WhileOutputIsRead returns a Context that also ends, with the cause ErrOutput, when the reader of
+// standard output has gone. A write then fails, instead of ending the process.
+func (e *Env) WhileOutputIsRead() (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(e.Context)
+	if e.WatchOutput != nil {
+		e.WatchOutput(func() { cancel(ErrOutput) })
+	}
+	return ctx, func() { cancel(nil) }
 }
 
 // Signalled is the cancellation cause of Env.Context: the signal that the process received.

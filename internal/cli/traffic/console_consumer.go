@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/duration"
@@ -36,7 +34,7 @@ type consoleConsumer struct {
 // RunConsoleConsumer implements kafka-console-consumer.
 func RunConsoleConsumer(e *tool.Env) int {
 	c := &consoleConsumer{CommandLine: tool.NewCommandLine(e), log: e.Log()}
-	return tool.Run(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
+	return tool.Run(func() error { return c.run(c.check, c.consume) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
 }
 
 func (c *consoleConsumer) options() {
@@ -322,12 +320,12 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 
 const consoleLogger = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 
-func (c *consoleConsumer) run(check func() (*consoleOptions, error)) error {
+func (c *consoleConsumer) run(check func() (*consoleOptions, error), consume func(*consoleOptions) error) error {
 	o, err := check()
 	if err != nil {
 		return err
 	}
-	err = c.consume(o)
+	err = consume(o)
 	var s tool.Exit
 	if err == nil || errors.As(err, &s) {
 		return err
@@ -355,7 +353,7 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.sub.Assigned == nil && o.sub.Verdict == 0 && !strings.EqualFold(k.Config.Get("group.protocol"), "consumer") {
+	if o.sub.Assigned == nil && !strings.EqualFold(k.Config.Get("group.protocol"), "consumer") {
 		c.Env.Errorf("%s", rebalanceHint)
 	}
 	c.Env.Stoppable()
@@ -363,6 +361,11 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 	err = c.process(k, o, &count)
 	c.Env.Flush()
 	k.Close()
+	return c.finish(count, err)
+}
+
+// finish prints the last lines, and returns the tool's result.
+func (c *consoleConsumer) finish(count int, err error) error {
 	c.Env.Errorf("Processed a total of %d messages", count)
 	if c.Has(c.events) {
 		c.Env.Println("shutdown_complete")
@@ -376,11 +379,9 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 // process prints records until it reaches the limit, no record arrives in time, or reading fails.
 // It returns an error only if a record can't be printed.
 func (c *consoleConsumer) process(k *client.Consumer, o *consoleOptions, count *int) error {
-	most := -1
-	if n, ok, err := c.Int(c.maxMessages); err != nil {
+	most, err := c.limit()
+	if err != nil {
 		return err
-	} else if ok {
-		most = n
 	}
 	for *count < most || most == -1 {
 		for len(k.Ready) > 0 && k.Control(k.Ready[0]) { // Receive would wait after the last marker
@@ -391,25 +392,44 @@ func (c *consoleConsumer) process(k *client.Consumer, o *consoleOptions, count *
 		}
 		r, err := k.Receive(c.Env.Context, o.timeout)
 		if err != nil {
-			if !errors.Is(err, context.Canceled) {
-				c.log.Line("ERROR", consoleLogger, "Error processing message, terminating consumer process: ", client.JavaLine(err))
-			}
+			c.logEnd(err)
 			return nil
 		}
 		*count++
 		if err := o.format(c.Env.Stdout, r); err != nil {
 			var j *client.JavaError
 			if !errors.As(err, &j) {
-				c.Env.Errorf("Unable to write to standard out, closing consumer.")
+				c.Env.Errorf(outputFailed)
 				return nil
 			}
 			if !c.Has(c.skip) {
 				return err
 			}
-			c.log.Line("ERROR", consoleLogger, "Error processing message, skipping this message: ", client.JavaLine(err))
-			r.Ack(kgo.AckReject) // does nothing outside of share groups
+			c.logSkip(err)
 		}
 		k.Done(r)
 	}
 	return nil
+}
+
+const outputFailed = "Unable to write to standard out, closing consumer."
+
+// limit returns the value of --max-messages. Only -1 means that there is none.
+func (c *consoleConsumer) limit() (int, error) {
+	n, given, err := c.Int(c.maxMessages)
+	if !given || n == -1 {
+		return -1, err
+	}
+	return max(n, 0), nil
+}
+
+// logEnd says why no more records arrive, unless a signal is the reason.
+func (c *consoleConsumer) logEnd(err error) {
+	if !errors.Is(err, context.Canceled) {
+		c.log.Line("ERROR", consoleLogger, "Error processing message, terminating consumer process: ", client.JavaLine(err))
+	}
+}
+
+func (c *consoleConsumer) logSkip(err error) {
+	c.log.Line("ERROR", consoleLogger, "Error processing message, skipping this message: ", client.JavaLine(err))
 }

@@ -130,7 +130,7 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 		sep(f.delivery, f.epoch, f.headers, f.key, f.value)
 	}
 	if f.delivery {
-		if n := r.DeliveryCount(); n > 0 {
+		if n := client.DeliveryCount(r); n > 0 {
 			b = strconv.AppendInt(append(b, "Delivery:"...), int64(n), 10)
 		} else { // only share groups have a delivery count
 			b = append(b, "Delivery:NOT_PRESENT"...)

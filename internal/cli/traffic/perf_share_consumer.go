@@ -27,7 +27,7 @@ type shareConsumerPerf struct {
 
 // perfMember is one member of the share group.
 type perfMember struct {
-	*client.Consumer
+	*client.ShareConsumer
 	number         int // from 1
 	metrics        *perfMetrics
 	records, bytes int64
@@ -122,13 +122,13 @@ func (t *shareConsumerPerf) join() (members []*perfMember, err error) {
 			id = p.Value
 		}
 	}
+	allowance := client.NewAllowance(max(t.limits.records, 0))
 	for i := range threads {
 		m := &perfMember{number: i + 1, metrics: newPerfMetrics()}
 		if threads > 1 {
 			props = client.SetProperty(props, "client.id", fmt.Sprintf("%s-%d", id, m.number))
 		}
-		s := client.Subscription{Topics: []string{topic}, Verdict: kgo.AckAccept}
-		if m.Consumer, err = client.NewConsumer(t.Env.Context, t.Env.Stderr, props, s, m.metrics.options(t.Has(t.printMetrics))...); err != nil {
+		if m.ShareConsumer, err = client.NewShareConsumer(t.Env.Context, t.Env.Stderr, props, topic, allowance, m.metrics.options(t.Has(t.printMetrics))...); err != nil {
 			return members, err
 		}
 		members = append(members, m)
@@ -142,7 +142,8 @@ func (t *shareConsumerPerf) consume(ctx context.Context, m *perfMember) error {
 	var lastRecords, lastBytes int64
 	lastReport := time.Now()
 	for t.read.Load() < t.limits.records {
-		switch err := m.Poll(ctx, max(t.limits.timeout, time.Millisecond)); {
+		records, err := m.Poll(ctx, max(t.limits.timeout, time.Millisecond))
+		switch {
 		case err == nil:
 		case errors.Is(err, client.ErrTimeout), ctx.Err() != nil:
 			return nil
@@ -150,13 +151,13 @@ func (t *shareConsumerPerf) consume(ctx context.Context, m *perfMember) error {
 			return err
 		}
 		bytes := 0
-		for _, r := range m.Ready {
+		for _, r := range records {
 			bytes += len(r.Key) + len(r.Value)
-			m.Done(r)
+			m.Ack(r, kgo.AckAccept)
 		}
-		m.metrics.addBatch(m.Ready[0].Topic, len(m.Ready), bytes, bytes) // franz-go has no hook for these
-		m.records, m.bytes = m.records+int64(len(m.Ready)), m.bytes+int64(bytes)
-		t.read.Add(int64(len(m.Ready)))
+		m.metrics.addBatch(records[0].Topic, len(records), bytes, bytes)
+		m.records, m.bytes = m.records+int64(len(records)), m.bytes+int64(bytes)
+		t.read.Add(int64(len(records)))
 		if now := time.Now(); now.Sub(lastReport) >= t.limits.interval {
 			if t.Has(t.details) {
 				t.Env.Printf("%s for share consumer %d\n", t.row(lastReport, now, m.records, m.bytes, lastRecords, lastBytes), m.number)

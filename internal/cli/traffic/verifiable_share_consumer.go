@@ -1,15 +1,13 @@
 package traffic
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -90,14 +88,12 @@ func ackPattern(p *tool.ArgParser, n *tool.Namespace) (pattern []string, err err
 }
 
 type verifiableShareConsumer struct {
-	*client.Consumer
+	*client.ShareConsumer
+	allowance    *client.Allowance
 	e            *tool.Env
 	verbose      bool
 	pattern      []string // empty: accept everything, and print no counts by type
 	acknowledged int64
-
-	mu       sync.Mutex
-	refusals map[kafka.TopicPartition]error // guarded by mu; since the last flush
 }
 
 // delivery is a record that awaits its acknowledgement.
@@ -107,7 +103,7 @@ type delivery struct {
 }
 
 func verifiableShareConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (err error) {
-	v := &verifiableShareConsumer{e: e, verbose: n.Has("verbose"), refusals: map[kafka.TopicPartition]error{}}
+	v := &verifiableShareConsumer{e: e, verbose: n.Has("verbose"), allowance: client.NewAllowance(n.Int64("max-messages"))}
 	if v.pattern, err = ackPattern(p, n); err != nil {
 		return err
 	}
@@ -126,11 +122,10 @@ func verifiableShareConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (
 	defer admin.Close()
 	e.Stoppable()
 	printEvent(e, event("startup_complete"))
-	// Set the strategy before the consumer exists, because franz-go joins the group at once.
+	// Set the strategy before the consumer exists, because it joins the group at once.
 	failed := setResetStrategy(e, admin, n.Get("group-id"), strings.ToLower(n.Get("offset-reset-strategy")))
 	if failed == nil {
-		s := client.Subscription{Topics: []string{n.Get("topic")}, Verdict: kgo.AckAccept}
-		if v.Consumer, err = client.NewConsumer(e.Context, e.Stderr, props, s, kgo.ShareAckCallback(v.noteResults)); err != nil {
+		if v.ShareConsumer, err = client.NewShareConsumer(e.Context, e.Stderr, props, n.Get("topic"), v.allowance); err != nil {
 			return err
 		}
 		failed = v.consume(n.Int64("max-messages"))
@@ -139,8 +134,8 @@ func verifiableShareConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (
 		e.Log().Line("ERROR", "org.apache.kafka.tools.VerifiableShareConsumer", "Error during processing, terminating share consumer process: ", client.JavaLine(failed))
 	}
 	return shutDownVerifiable(e, func() {
-		if v.Consumer != nil {
-			v.CloseWithin(30 * time.Second) // the Java client's default
+		if v.ShareConsumer != nil {
+			v.Close()
 		}
 	})
 }
@@ -162,16 +157,25 @@ func setResetStrategy(e *tool.Env, admin *client.Admin, group, strategy string) 
 	return nil
 }
 
-// consume reads until it has made enough acknowledgements; most is negative for no limit.
+// consume reads until it has made enough acknowledgements; most is negative for no limit. At that
+// point, and after a signal, it still reports the records that it has acquired.
 func (v *verifiableShareConsumer) consume(most int64) error {
-	// Renewed records come again without a poll, at which franz-go would accept them.
-	var held []delivery
-	for (most < 0 || v.acknowledged < most) && v.e.Context.Err() == nil {
-		if len(held) == 0 {
-			if err := v.Poll(v.e.Context, 0); err != nil {
+	ctx, stop := v.e.WhileOutputIsRead()
+	defer stop()
+	var held []delivery // renewed records come again without a poll
+	for {
+		if most >= 0 && v.acknowledged >= most {
+			stop()
+		}
+		if len(held) == 0 || ctx.Err() != nil {
+			records, err := v.Poll(ctx, 0)
+			if errors.Is(err, context.Canceled) {
+				return nil
+			} else if err != nil {
 				return err
 			}
-			for _, r := range v.Ready {
+			held = nil
+			for _, r := range records {
 				held = append(held, delivery{Record: r})
 			}
 		}
@@ -180,9 +184,12 @@ func (v *verifiableShareConsumer) consume(most int64) error {
 			k := kafka.TopicPartition{Topic: d.Topic, Partition: d.Partition}
 			byPartition[k] = append(byPartition[k], d)
 		}
-		held = v.acknowledge(byPartition, v.received(byPartition))
+		sets := v.received(byPartition)
+		if err := v.e.FlushOutput(); err != nil {
+			return err
+		}
+		held = v.acknowledge(byPartition, sets)
 	}
-	return nil
 }
 
 // received reports records, and returns their offsets.
@@ -215,20 +222,18 @@ func (v *verifiableShareConsumer) verdict(d delivery) string {
 func (v *verifiableShareConsumer) acknowledge(records map[kafka.TopicPartition][]delivery, sets []offsetSet) (renewed []delivery) {
 	for _, list := range records {
 		for _, d := range list {
-			d.Ack(ackTypes[v.verdict(d)])
+			v.Ack(d.Record, ackTypes[v.verdict(d)])
 		}
 	}
-	refusals, late := v.flush()
+	// A signal doesn't interrupt this, because a test must learn which records are finished.
+	refusals := v.Flush()
 	for _, set := range sets {
 		k := kafka.TopicPartition{Topic: set.Topic, Partition: set.Partition}
 		ev := offsetsAcknowledged{offsetsEvent: offsetsEvent{event("offsets_acknowledged"), set.Count, []offsetSet{set}}}
-		if err := cmp.Or(refusals[k], late); err != nil {
+		if err := refusals[set.Partition]; err != nil {
 			ev.Error = commitError(nil, err).Error()
 			printEvent(v.e, ev)
-			for _, d := range records[k] {
-				d.Ack(kgo.AckRelease) // only affects renewed records, which the next poll would accept
-			}
-			v.flush() // the next records must not get the blame for these
+			v.allowance.Give(int64(set.Count)) // they don't count towards --max-messages
 			continue
 		}
 		counts := map[string]int{}
@@ -247,32 +252,6 @@ func (v *verifiableShareConsumer) acknowledge(records map[kafka.TopicPartition][
 		v.acknowledged += int64(set.Count)
 	}
 	return renewed
-}
-
-// flush waits for the results of all acknowledgements, and returns the errors by partition. late is
-// set if some results haven't arrived in time. A signal doesn't interrupt flush, because a test
-// must learn which records the group won't deliver again.
-func (v *verifiableShareConsumer) flush() (refusals map[kafka.TopicPartition]error, late error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.e.Context), v.Config.Duration("default.api.timeout.ms"))
-	defer cancel()
-	if v.Client.FlushAcks(ctx) != nil {
-		late = client.Exception("TimeoutException", "The request timed out.")
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	refusals, v.refusals = v.refusals, map[kafka.TopicPartition]error{}
-	return refusals, late
-}
-
-// noteResults is franz-go's callback for acknowledgements.
-func (v *verifiableShareConsumer) noteResults(_ *kgo.Client, results kgo.ShareAckResults) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, r := range results {
-		if r.Err != nil {
-			v.refusals[kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r.Err
-		}
-	}
 }
 
 // javaCounts returns a JSON object whose fields are in the order of a HashMap.
