@@ -57,14 +57,14 @@ func connectors() map[string]connector {
 		"streams-application-reset": {},
 		"transactions":              {reads: []string{"find-hanging"}},
 		"configs":                   {},
-		"features":                  {reads: []string{"--dry-run"}, offline: []string{"version-mapping", "feature-dependencies"}},
+		"features":                  {offline: []string{"version-mapping", "feature-dependencies"}},
 		"client-metrics":            {},
 		"acls":                      {},
 		"delegation-tokens":         {reads: []string{"--describe"}},
 		"reassign-partitions":       {reads: []string{"--generate"}},
 		"leader-election":           {},
 		"cluster":                   {},
-		"metadata-quorum":           {reads: []string{"--dry-run"}, otherFile: "add-controller"},
+		"metadata-quorum":           {otherFile: "add-controller"},
 		"log-dirs":                  {readOnly: true},
 		"replica-verification":      {readOnly: true, complete: true, servers: "--broker-list"},
 		"broker-api-versions":       {readOnly: true, complete: true},
@@ -267,8 +267,7 @@ func serversKey(props []client.Property) string {
 
 // onlyReads reports whether a command is known to change nothing.
 func (c connector) onlyReads(t *Tool, line commandLine, props []client.Property, known bool) bool {
-	// Some of Kafka's tools accept --dry-run with an action that ignores it.
-	if t.Own && line.has("--dry-run") {
+	if line.has("--dry-run") {
 		return true
 	}
 	mayCommit := !known || line.has("--group") || client.HasProperty(props, "group.id") || client.HasProperty(props, "enable.auto.commit")

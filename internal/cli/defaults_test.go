@@ -49,7 +49,7 @@ groups @ --list
 consumer-groups @ --describe --group g
 consumer-groups @ --reset-offsets --group g --to-earliest
 ! consumer-groups @ --reset-offsets --group g --to-earliest --execute
-! consumer-groups @ --delete --group g --dry-run
+consumer-groups @ --delete --group g --dry-run
 consumer-groups --validate-regex x
 share-groups @ --list
 ! share-groups @ --delete --group g

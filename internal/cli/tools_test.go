@@ -62,6 +62,55 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// TestIgnoredOptions tries options that an action doesn't use. Only the harmless ones may pass.
+func TestIgnoredOptions(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+	v.Create("a")
+	v.Create("b")
+	files := strings.NewReplacer("CSV", tooltest.WriteIn(t, t.TempDir(), "offsets", "a,0,0\nb,0,0\n"), "FILE", tooltest.WriteIn(t, t.TempDir(), "empty", ""))
+	f := func(wantStatus int, command, want string) {
+		t.Helper()
+		words := strings.Fields(files.Replace(command))
+		if status, out := v.Run(t.Context(), lookup(words[0]).Run, strings.NewReader(""), words[1:]...); status != wantStatus || !strings.Contains(out, want) {
+			t.Errorf("%s ended with %d and printed %.300s\nwant %d and %s", command, status, out, wantStatus, want)
+		}
+	}
+	const excluded, ignored = "can't be used with", "would be ignored"
+	f(1, "topics --alter --topic a --partitions 2 --replication-factor 3", `Option "[replication-factor]" can't be used with option "[alter]"`)
+	f(1, "topics --alter --topic a --replication-factor 3", "Use kafka-reassign-partitions")
+	f(1, "topics --delete --topic a --topic-id AAAAAAAAAAAAAAAAAAAAAg", excluded)
+	f(1, "topics --delete --topic a --delete-config retention.ms", excluded)
+	f(1, "topics --delete --topic a —dry-run", "not a recognized option")
+	f(1, "topics --delete --topic a -- --dry-run", "not a recognized option")
+	f(1, "configs --describe --topic a --add-config-file FILE", excluded)
+	f(1, "delegation-tokens --command-config FILE --create --max-life-time-period -1 --owner-principal User:a --owner-principal User:b", "one owner")
+
+	const reset = " --reset-offsets --group g --execute "
+	f(1, "consumer-groups"+reset+"--topic a --all-topics --to-earliest", excluded)
+	f(1, "consumer-groups"+reset+"--topic a --from-file CSV", "line 2: --topic doesn't name b-0")
+	f(1, "consumer-groups --reset-offsets --group g --topic a --to-earliest --execute=false", "takes no value")
+	f(0, "consumer-groups"+reset+"--topic a --topic b:0 --from-file CSV", "NEW-OFFSET")
+	f(0, "consumer-groups"+reset+"--all-topics --from-file CSV", "NEW-OFFSET")
+	f(1, "consumer-groups --delete --group g --export", excluded)
+	f(1, "consumer-groups --delete-offsets --group g --topic a --to-offset 3", excluded)
+	f(1, "share-groups --delete --group g --from-file CSV", excluded)
+	f(1, "streams-groups --delete-offsets --group g --input-topic a --all-input-topics", excluded)
+	f(1, "streams-groups --delete --group g --delete-internal-topic a --delete-all-internal-topics", excluded)
+	f(1, "streams-application-reset --application-id g --to-offset 3", ignored)
+	f(0, "streams-application-reset --application-id g --to-earliest", "Done.")
+	f(0, "consumer-groups --delete --group g --all-topics --execute", "successful")
+
+	f(0, "acls --add --topic a --allow-principal User:ann --operation Read --operation Write --force", "Adding")
+	f(1, "acls --remove --force --topic a --operation Write", ignored)
+	f(1, "acls --remove --force --topic a --producer", ignored)
+	f(1, "acls --remove --force --topic a --allow-host 10.0.0.1", ignored)
+	f(1, "acls --add --topic a --allow-principal User:bob --deny-host 10.0.0.1", ignored)
+	f(1, "acls --add --topic a --cluster --resource-pattern-type prefixed --deny-principal User:bob", ignored)
+	f(0, "acls --list --topic a --operation Read", "operation=READ")
+	f(0, "acls --remove --force --topic a", "")
+}
+
 // TestConsumerGroup reads a topic with a console-consumer in a group. consumer-groups should then
 // show the committed offsets.
 func TestConsumerGroup(t *testing.T) {

@@ -88,6 +88,7 @@ func TestSkippedObject(t *testing.T) {
 	c.run(1, "No broker reports a lost range", "skip-lost", append(skipArgs, "0-9")...)
 	c.run(2, "--offsets 10-20", "skip-lost", append(skipArgs, "12-15")...)
 	c.awaitOutput("skip-lost --bootstrap-server … --topic a --partition 0 --offsets 10-20", "doctor", "--bootstrap-server", c.Servers())
+	c.run(0, "Nothing was changed", "skip-lost", append(skipArgs, "0-100", "--dry-run")...)
 	c.run(0, "in remote storage: 10-20", "skip-lost", append(skipArgs, "0-100")...)
 	c.consume("a", kgo.ReadCommitted(), committed)
 	c.run(0, "", "backup", "run", "--once", "--store", backup)

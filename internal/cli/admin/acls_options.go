@@ -83,6 +83,23 @@ func (o *aclOptions) check() error {
 	case has(o.consumer) && (o.CountGiven(o.topic, o.group) < 2 || !has(o.producer) && o.CountGiven(o.cluster, o.transactionalID) > 0):
 		return o.Usage("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
+	return o.checkIgnored()
+}
+
+// checkIgnored refuses the options that Kafka's tool ignores. Without a principal, --remove takes
+// all ACLs of a resource, whatever else the command line says.
+func (o *aclOptions) checkIgnored() error {
+	if o.Has(o.add) && o.CountGiven(o.allow, o.deny) == 0 || o.Has(o.list) {
+		return nil // the first gets Kafka's error later
+	}
+	needs := [][]*tool.Option{
+		{o.allowHost, o.allow}, {o.denyHost, o.deny}, {o.operation, o.allow, o.deny}, {o.producer, o.allow}, {o.consumer, o.allow},
+	}
+	for _, n := range needs {
+		if err := o.Needs(n[0], n[1:]...); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -113,8 +130,11 @@ func (o *aclOptions) resources() (out []aclResource, err error) {
 	collect(o.transactionalID, kmsg.ACLResourceTypeTransactionalId)
 	collect(o.token, kmsg.ACLResourceTypeDelegationToken)
 	collect(o.user, kmsg.ACLResourceTypeUser)
-	if o.Has(o.cluster) && literal || o.Has(o.idempotent) {
+	switch {
+	case o.Has(o.cluster) && literal || o.Has(o.idempotent):
 		out = append(out, aclResource{kmsg.ACLResourceTypeCluster, auth.ClusterName, kmsg.ACLResourcePatternTypeLiteral})
+	case o.Has(o.cluster) && !o.Has(o.list) && len(out) > 0:
+		return nil, o.Usage(fmt.Sprintf("Option \"%s\" would be ignored with the pattern type %v. Change the cluster's ACLs with a command of their own.", o.cluster, pattern))
 	}
 	return out, nil
 }

@@ -146,7 +146,7 @@ func (t *configsTool) check() error {
 	if t.Has(t.alter) == t.Has(t.describe) {
 		return t.Usage("Command must include exactly one action: --describe, --alter")
 	}
-	if err := t.Exclude(t.describe, t.alter, t.add, t.del); err != nil {
+	if err := t.Exclude(t.describe, t.alter, t.add, t.del, t.addFile); err != nil {
 		return err
 	}
 	if err := t.entities(); err != nil {

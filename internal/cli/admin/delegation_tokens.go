@@ -75,6 +75,8 @@ func (t *tokensTool) chooseAction() (func() error, error) {
 	switch {
 	case t.CountGiven(create, renew, expire, describe) != 1:
 		return nil, t.Usage("Command must include exactly one action: --create, --renew, --expire or --describe")
+	case t.Has(create) && len(t.All(t.owner)) > 1:
+		return nil, t.Usage("A token has one owner, so --create takes --owner-principal only once")
 	case t.Has(create):
 		return t.create, check(create, []*tool.Option{t.lifetime}, t.hmac, t.renewPeriod, t.expiryPeriod)
 	case t.Has(renew):

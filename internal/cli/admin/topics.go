@@ -142,6 +142,9 @@ func (t *topicsTool) check() error {
 		}
 	}
 	if t.Has(t.alter) {
+		if t.Has(t.factor) {
+			t.Env.Hint = "--alter can't change the replication factor. Use kafka-reassign-partitions for that."
+		}
 		if t.Has(t.config) {
 			return t.Usage(fmt.Sprintf("Option combination \"[%s, %s]\" can't be used with option \"%s\" (To alter topic configurations, the kafka-configs tool can be used.)", t.bootstrap, t.config, t.alter))
 		}
@@ -170,7 +173,7 @@ func (t *topicsTool) check() error {
 	}{
 		{t.config, except(all, t.alter, t.create)},
 		{t.partitions, except(all, t.alter, t.create)},
-		{t.factor, except(all, t.create, t.alter)},
+		{t.factor, except(all, t.create)},
 		{t.assignment, except(all, t.create, t.alter)},
 		{t.underReplicated, append(except(all, t.describe), t.overrides)},
 		{t.underMinISR, append(except(all, t.describe), t.overrides)},
@@ -180,6 +183,9 @@ func (t *topicsTool) check() error {
 		{t.ifExists, except(all, t.alter, t.delete, t.describe)},
 		{t.ifNotExists, except(all, t.create)},
 		{t.excludeInternal, except(all, t.list, t.describe)},
+		// Kafka's tool ignores these two, and so may delete or change what wasn't meant.
+		{t.topicID, except(all, t.describe)},
+		{t.deleteConfig, []*tool.Option{t.alter, t.delete}},
 	}
 	for _, c := range checks {
 		if c.used == t.assignment && t.Has(t.create) {

@@ -305,6 +305,10 @@ func abortTransaction(a *client.Admin, n *tool.Namespace) error {
 			return tool.Tersef("Could not find any open transactions starting at offset %d on partition %s", start, k)
 		}
 		p = got[k][i]
+		differs := func(option string, found int64) bool { return n.Has(option) && n.Int64(option) != found }
+		if differs("producer-id", p.ProducerID) || differs("producer-epoch", int64(p.ProducerEpoch)) {
+			return tool.Tersef("The transaction starting at offset %d on partition %s has producer id %d and epoch %d, which differs from --producer-id or --producer-epoch", start, k, p.ProducerID, p.ProducerEpoch)
+		}
 	case !n.Has("producer-id"):
 		return tool.Terse("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)")
 	case !n.Has("producer-epoch"):

@@ -55,6 +55,9 @@ func TestHangingTransaction(t *testing.T) {
 	}
 	id1000 := strconv.FormatInt(id.ProducerID, 10)
 	v.Expect("\na    \t0        \t"+id1000, RunTransactions, "find-hanging", "--topic", "a", "--max-transaction-timeout", "0")
+	if status, out := v.Run(t.Context(), RunTransactions, nil, "abort", "--topic", "a", "--partition", "0", "--start-offset", "0", "--producer-id", id1000+"7"); status != 1 {
+		t.Errorf("the abort for another producer printed %s", out)
+	}
 	v.Expect("", RunTransactions, "abort", "--topic", "a", "--partition", "0", "--start-offset", "0")
 	out := v.Expect("Topic\t", RunTransactions, "find-hanging", "--topic", "a", "--max-transaction-timeout", "0")
 	if strings.Contains(out, id1000) {

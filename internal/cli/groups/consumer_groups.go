@@ -72,7 +72,7 @@ func (g *consumerGroups) commonOptions() {
 	g.timeout = g.Value("timeout", "timeout (ms)", "Timeout of each request.").Default("30000")
 	g.commandConfig = g.Value("command-config", "command config property file", "A file with properties for the AdminClient.")
 	g.deleteOffsets = g.Flag("delete-offsets", "Delete a group's offsets for topics.")
-	g.dryRun = g.Flag("dry-run", "Only show the new offsets.")
+	g.dryRun = g.Flag("dry-run", "With --reset-offsets: only show the new offsets.")
 	g.execute = g.Flag("execute", "Set the new offsets.")
 	g.export = g.Flag("export", "Print the new offsets as CSV, for --from-file.")
 	g.toOffset = g.Value("to-offset", "offset", "Reset to this offset.")
@@ -171,7 +171,19 @@ func (g *consumerGroups) check() error {
 	if n != 1 {
 		return g.Usage("Command must include exactly one action: " + strings.Join(names, ", "))
 	}
-	return nil
+	return g.checkIgnored()
+}
+
+// checkIgnored refuses the options that Kafka's tools ignore, although they promise a smaller
+// change, or none.
+func (g *consumerGroups) checkIgnored() error {
+	forReset := append([]*tool.Option{g.dryRun, g.export}, g.scenarios...)
+	for _, o := range forReset {
+		if err := g.Exclude(o, g.remove, g.deleteOffsets); err != nil {
+			return err
+		}
+	}
+	return g.Exclude(g.topic, g.allTopics)
 }
 
 // unavailable is joptsimple's error for an option requiring another one.
@@ -466,5 +478,5 @@ func (g *consumerGroups) checkOptions(about, lastAction string, mistake func() s
 	if g.CountGiven(g.list, g.describe, g.remove, g.reset, g.deleteOffsets) != 1 {
 		return g.Usage("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, " + lastAction + ".")
 	}
-	return nil
+	return g.checkIgnored()
 }

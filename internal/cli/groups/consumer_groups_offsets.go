@@ -449,6 +449,14 @@ func (g *consumerGroups) offsetsInFile(id string) (map[kafka.TopicPartition]int6
 	return g.withinLog(g.inFile[id])
 }
 
+// topicsInclude reports whether --topic names a partition, or is absent.
+func (g *consumerGroups) topicsInclude(k kafka.TopicPartition) bool {
+	return !g.Has(g.topic) || slices.ContainsFunc(g.All(g.topic), func(arg string) bool {
+		some, err := topicArg(arg)
+		return arg == k.Topic || err == nil && slices.Contains(some, k)
+	})
+}
+
 // readOffsetsFile sets inFile. It checks the lines of all groups before the first one is changed.
 func (g *consumerGroups) readOffsetsFile() error {
 	path, groups := g.All(g.fromFile)[0], g.All(g.group)
@@ -478,6 +486,9 @@ func (g *consumerGroups) readOffsetsFile() error {
 			}
 			others[r.group] = true
 			continue
+		}
+		if !g.topicsInclude(r.TopicPartition) {
+			return refuse(fmt.Errorf("%s, line %d: --%s doesn't name %v. Leave that option out, or remove the line", path, r.line, g.topic.Names[0], r.TopicPartition))
 		}
 		if g.inFile[r.group] == nil {
 			g.inFile[r.group] = map[kafka.TopicPartition]int64{}

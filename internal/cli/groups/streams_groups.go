@@ -82,7 +82,10 @@ func (g *streamsGroups) act() error {
 }
 
 func (g *streamsGroups) check() error {
-	return g.checkOptions("This tool helps to list, describe, delete and manage the offsets of streams groups.", "or --delete-offsets", g.mistake)
+	if err := g.checkOptions("This tool helps to list, describe, delete and manage the offsets of streams groups.", "or --delete-offsets", g.mistake); err != nil {
+		return err
+	}
+	return g.Exclude(g.internalTopic, g.allInternalTopics)
 }
 
 // mistake returns Kafka's message if the options don't suit the action.

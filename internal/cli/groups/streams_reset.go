@@ -79,6 +79,14 @@ func (r *streamsReset) check() error {
 			return err
 		}
 	}
+	for _, o := range r.scenarios {
+		if o == r.toEarliest {
+			continue // the default
+		}
+		if err := r.Needs(o, r.input); err != nil {
+			return err
+		}
+	}
 	return r.Exclude(r.oldConfig, r.commandConfig)
 }
 

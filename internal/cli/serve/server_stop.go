@@ -51,19 +51,19 @@ func RunServerStop(e *tool.Env) int {
 		e.Println("No kafka server to stop")
 		return 1
 	}
-	status, sent := 0, 0
+	hasIgnored := len(p.Rest) > 0 || p.Has(role) && wantRole == "" || p.Has(id) && wantID == ""
+	if nodes, err = chooseNodes(nodes, wantRole, wantID, hasIgnored); err != nil {
+		e.Errorf("%v", err)
+		return 1
+	}
+	status := 0
 	for _, n := range nodes {
-		if (wantRole != "" && n.property("process.roles") != wantRole) ||
-			(wantID != "" && n.property("node.id", "broker.id") != wantID) {
-			continue
-		}
-		sent++
 		if err := syscall.Kill(n.pid, syscall.SIGTERM); err != nil {
 			e.Errorf("stop process %d: %v", n.pid, err)
 			status = 1
 		}
 	}
-	if sent == 0 {
+	if len(nodes) == 0 {
 		switch {
 		case wantID != "":
 			e.Printf("No process with node.id %s found\n", wantID)
@@ -73,6 +73,20 @@ func RunServerStop(e *tool.Env) int {
 		return 1
 	}
 	return status
+}
+
+// chooseNodes returns the nodes to stop. Many scripts pass the node's file, which selects nothing.
+// Such an ignored argument is only harmless if one node is left.
+func chooseNodes(all []runningNode, role, id string, hasIgnored bool) (chosen []runningNode, _ error) {
+	for _, n := range all {
+		if (role == "" || n.property("process.roles") == role) && (id == "" || n.property("node.id", "broker.id") == id) {
+			chosen = append(chosen, n)
+		}
+	}
+	if hasIgnored && len(chosen) > 1 {
+		return nil, fmt.Errorf("this would stop %d nodes, because a file's name, another word or an empty value selects none. Name one with --node-id, or give no arguments to stop all", len(chosen))
+	}
+	return chosen, nil
 }
 
 // runningNode is the process of a running node, either Highwater's or Kafka's JVM.

@@ -46,3 +46,17 @@ func TestServerStopWithoutProc(t *testing.T) {
 		t.Errorf("got %v, want the way to stop a node", err)
 	}
 }
+
+func TestServerStopIgnoresNoSelection(t *testing.T) {
+	both := []runningNode{{args: []string{"--override", "node.id=1"}}, {args: []string{"--override", "node.id=2"}}}
+	f := func(running []runningNode, id string, hasIgnored bool, want int) {
+		t.Helper()
+		if got, err := chooseNodes(running, "", id, hasIgnored); len(got) != want || (err != nil) != (want == 0) {
+			t.Errorf("chose %v, %v, want %d nodes", got, err, want)
+		}
+	}
+	f(both, "", false, 2)
+	f(both, "", true, 0)
+	f(both, "2", true, 1)
+	f(both[:1], "", true, 1)
+}

@@ -91,6 +91,14 @@ func (a *CommandLine) Exclude(used *Option, others ...*Option) error {
 	return nil
 }
 
+// Needs ends the tool with an error if used is given without any of the others.
+func (a *CommandLine) Needs(used *Option, others ...*Option) error {
+	if !a.Has(used) || a.CountGiven(others...) > 0 {
+		return nil
+	}
+	return a.Usage(fmt.Sprintf("Option \"%s\" would be ignored without option \"%s\"", used, JoinStrings(others, `" or "`)))
+}
+
 // ExactlyOne ends the tool with an error unless exactly one of the options is given.
 func (a *CommandLine) ExactlyOne(opts ...*Option) error {
 	n := 0

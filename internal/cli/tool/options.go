@@ -3,14 +3,17 @@ package tool
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // Options parses command lines like joptsimple, which most of Kafka's tools use. It accepts `--opt
 // value` and `--opt=value`, with one or two dashes. A required argument is always the next word,
 // even if it looks like an option, and options may be repeated. Numeric arguments are not validated
-// until the tool reads them. Messages are joptsimple's.
+// until the tool reads them. Messages are joptsimple's. Unlike joptsimple, it refuses --flag=false,
+// and a --dry-run that it would not take for that option.
 type Options struct {
 	// Abbreviate accepts long names shortened to a unique prefix. Kafka's own tools disable this.
 	Abbreviate bool
@@ -117,11 +120,13 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 		p.seen[opt] = true
 		p.Order = append(p.Order, opt)
 		switch {
+		case opt.needs == noArg && slices.Contains(negations, strings.ToLower(value)):
+			return nil, &OptionError{"OptionArgumentConversionException", fmt.Sprintf("--%s takes no value, so leave it out to turn it off", name)}
 		case opt.needs == noArg:
 		case inline:
 			p.values[opt] = append(p.values[opt], value)
 		case opt.needs == requiredArg:
-			if i+1 == len(args) {
+			if i+1 == len(args) || meansDryRun(args[i+1]) {
 				return nil, &OptionError{"OptionMissingRequiredArgumentException", fmt.Sprintf("Option %s requires an argument", opt.Names[0])}
 			}
 			i++
@@ -131,7 +136,20 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 			p.values[opt] = append(p.values[opt], args[i])
 		}
 	}
+	if i := slices.IndexFunc(p.Rest, meansDryRun); i >= 0 {
+		return nil, unrecognized(p.Rest[i])
+	}
 	return p, nil
+}
+
+// negations are the values with which a user may try to turn a flag off, as in --execute=false.
+var negations = []string{"false", "no", "off", "0"}
+
+// meansDryRun reports whether a word is --dry-run, also with the dashes of a word processor. The
+// tool would do its work if it took that for a value, as after an empty variable, or ignored it.
+func meansDryRun(word string) bool {
+	name := strings.TrimLeftFunc(word, func(r rune) bool { return unicode.Is(unicode.Dash, r) })
+	return name == "dry-run" && name != word
 }
 
 func looksLikeOption(a string) bool { return len(a) > 1 && a[0] == '-' }
