@@ -2,7 +2,6 @@ package api
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +49,7 @@ func newCrew(b *bank) *crew {
 		Image: b.set.Image, Config: b.world.Config, Replica: b.set.LookupID, Now: func() time.Time { return b.now }, MaxSessions: 2,
 		Coordinator: func(kind kmsg.Key, it share.Item, done func(share.Item)) { done(c.state(kind, it)) },
 		DeadLetters: c.deadLetters,
-		Log:         slog.New(slog.DiscardHandler),
+		Warn:        func(string, ...any) {},
 		After: func(d time.Duration, f func()) func() bool {
 			if d == 0 {
 				f()

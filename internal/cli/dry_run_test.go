@@ -21,8 +21,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// dryRuns has command lines, each with a part of its output. The test adds --dry-run. @main, @empty,
-// @spare and @standby name clusters, and {DIR} is the test's directory.
+// dryRuns has command lines, each with a part of its output. The test adds --dry-run. Words with @
+// name clusters, and newDryWorld also gives the values for those in braces.
 const dryRuns = `
 consumer-groups @main --list --state --type => shop
 consumer-groups @main --describe --group shop --offsets => orders

@@ -55,7 +55,7 @@ func (c *coordinators) addShares(n *Node) {
 		},
 		After:       func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
 		MaxSessions: conf.GroupShareMaxShareSessions(),
-		Log:         logging.Named(n.log, logging.DeadLetters),
+		Warn:        logging.Named(n.log, logging.DeadLetters).Warn,
 	})
 }
 

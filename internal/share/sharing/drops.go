@@ -2,7 +2,6 @@ package sharing
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +21,7 @@ const (
 // dropLog logs the records that groups drop at the delivery limit. It logs the first ones at once,
 // and collects later ones during a pause.
 type dropLog struct {
-	log   *slog.Logger
+	warn  func(msg string, args ...any)
 	after func(time.Duration, func()) func() bool
 
 	mu       sync.Mutex
@@ -94,10 +93,10 @@ func (d *dropLog) flush() bool {
 		if l.rest != nil {
 			facts = append(facts, "othersWithin", offsetsText(*l.rest))
 		}
-		d.log.Warn("share group dropped records at the delivery limit", facts...)
+		d.warn("share group dropped records at the delivery limit", facts...)
 	}
 	if unlisted > 0 {
-		d.log.Warn("share groups dropped records at the delivery limit in more partitions", "records", unlisted)
+		d.warn("share groups dropped records at the delivery limit in more partitions", "records", unlisted)
 	}
 	return lines != nil
 }

@@ -2,7 +2,6 @@ package sharing
 
 import (
 	"cmp"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,7 +31,8 @@ type Options struct {
 	After func(d time.Duration, f func()) (stop func() bool)
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
-	Log         *slog.Logger
+	// Warn logs a line, like slog.Logger.Warn.
+	Warn func(msg string, args ...any)
 }
 
 // Set contains a broker's share sessions and share partitions. It is safe for concurrent use.
@@ -56,7 +56,7 @@ type group struct {
 
 // NewSet returns an empty Set.
 func NewSet(o Options) *Set {
-	return &Set{opts: o, drops: dropLog{log: o.Log, after: o.After}, groups: map[string]*group{}}
+	return &Set{opts: o, drops: dropLog{warn: o.Warn, after: o.After}, groups: map[string]*group{}}
 }
 
 // FlushLog logs the dropped records that wait for their line. Call it when the broker stops.

@@ -60,7 +60,7 @@ func newBroker(t *testing.T) *broker {
 	b.is(err, nil)
 	b.Set = NewSet(Options{
 		Image: replicas.Image, Config: func() *config.Broker { return c }, Replica: replicas.LookupID, MaxSessions: 2,
-		Log:         slog.New(slog.NewTextHandler(&b.log, nil)),
+		Warn:        slog.New(slog.NewTextHandler(&b.log, nil)).Warn,
 		Now:         func() time.Time { return b.now },
 		Coordinator: func(_ kmsg.Key, it share.Item, done func(share.Item)) { b.asked, b.pending = it.State, done },
 		After: func(_ time.Duration, f func()) func() bool {
