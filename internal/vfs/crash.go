@@ -1,8 +1,10 @@
 package vfs
 
 import (
+	"bytes"
 	"maps"
 	"math/rand/v2"
+	"path"
 	"slices"
 )
 
@@ -35,6 +37,43 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	out.root = c.dir(m.root)
 	out.used = out.root.size()
 	return out
+}
+
+// Restart ends the process that uses m, without a reboot. It returns the file system of the next
+// process, which has the same page cache: nothing is lost, and nothing is synced. The old Mem and
+// its open files return ErrPowerFailure.
+func (m *Mem) Restart() *Mem {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.crashed = true
+	out := NewMem()
+	out.root, out.capacity, out.used, out.now = m.root, m.capacity, m.used, m.now
+	return out
+}
+
+// DropCache empties the page cache, except for the writes that are still to be synced. Those whose
+// sync has failed are replaced by what the disk has, or by zeros. It returns the names of the files
+// whose content has changed.
+func (m *Mem) DropCache() (changed []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.root.dropCache(".")
+}
+
+func (n *node) dropCache(name string) (changed []string) {
+	for _, base := range sortedKeys(n.names) {
+		changed = append(changed, n.names[base].dropCache(path.Join(name, base))...)
+	}
+	image := slices.Clone(n.durable)
+	for _, c := range n.pending {
+		image = c.apply(image)
+	}
+	image = resize(image, int64(len(n.data)))
+	if !bytes.Equal(image, n.data) {
+		n.data = image
+		changed = append(changed, name)
+	}
+	return changed
 }
 
 type crash struct {

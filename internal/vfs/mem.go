@@ -649,8 +649,9 @@ func (n *node) syncAll(good bool) {
 	if !n.dir {
 		if good {
 			n.settle()
+		} else {
+			n.loseWrites()
 		}
-		n.pending = nil
 		return
 	}
 	if good {
@@ -668,6 +669,12 @@ func (n *node) settle() {
 		n.durable = c.apply(n.durable)
 	}
 	n.pending = nil
+}
+
+// loseWrites is the effect of a failed sync. The pages count as clean, so they are never written,
+// but readers still get them. A truncation stays pending, because it is no part of a page.
+func (n *node) loseWrites() {
+	n.pending = slices.DeleteFunc(n.pending, func(c change) bool { return c.data != nil })
 }
 
 // settleNames makes the names in a directory durable.
@@ -892,7 +899,7 @@ func (f *memFile) Sync() error {
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpSync); err != nil {
 		if !errors.Is(err, ErrPowerFailure) && !f.closed {
-			f.n.pending = nil // the pages are now considered clean, so they will never be written
+			f.n.loseWrites()
 		}
 		return err
 	}

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +16,7 @@ import (
 
 // Overlay is a file system that presents another one and keeps all changes in memory. A program can
 // use it to find out what a start would do to a disk, without changing the disk. Memory use grows
-// with the data written, not with the data read. Writes don't change modification times. The other
+// with the data changed, not with the data read. Writes don't change modification times. The other
 // file system must not be changed while the Overlay is in use.
 type Overlay struct {
 	base FS
@@ -501,6 +502,9 @@ func (f *overlayFile) WriteAt(p []byte, off int64) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	if f.hasLocked(p, off) { // a recovery writes the ends of all logs again
+		return len(p), nil
+	}
 	for done := 0; done < len(p); {
 		at := off + int64(done)
 		b, err := f.blockLocked(at / overlayBlock)
@@ -511,6 +515,15 @@ func (f *overlayFile) WriteAt(p []byte, off int64) (int, error) {
 		f.n.size = max(f.n.size, off+int64(done))
 	}
 	return len(p), nil
+}
+
+// hasLocked reports whether the file has these bytes at that place already.
+func (f *overlayFile) hasLocked(p []byte, off int64) bool {
+	if off+int64(len(p)) > f.n.size {
+		return false
+	}
+	present := make([]byte, len(p))
+	return f.readLocked(present, off) == nil && bytes.Equal(present, p)
 }
 
 // blockLocked returns a writable block.

@@ -137,15 +137,14 @@ func (s *Segment) ReplaceAborted(aborted []logfile.AbortedEntry) (differs bool, 
 // writeAbortedLocked replaces a segment's transaction index. There is no file if there are no
 // entries.
 func (s *Segment) writeAbortedLocked(aborted []logfile.AbortedEntry, atomically bool) error {
-	if atomically && len(aborted) > 0 {
+	// An equal file may only be in the page cache, and it may be all that knows these entries.
+	unchanged := s.idx.txns != nil && slices.Equal(aborted, s.idx.aborted)
+	if len(aborted) > 0 && (atomically || unchanged) {
 		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.Base, logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)); err != nil {
 			return err
 		}
 		s.hasTxnIndex = true
 		return s.loadTxnIndexLocked(s.idx)
-	}
-	if s.idx.txns != nil && slices.Equal(aborted, s.idx.aborted) {
-		return nil
 	}
 	s.idx.txns, s.idx.aborted = nil, nil
 	if s.hasTxnIndex {

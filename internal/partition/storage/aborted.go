@@ -210,7 +210,7 @@ func (h Health) awaitMarker(err error, missing *segment.Damage) error {
 	case missing != nil && logfile.UnlessCorrupt(err) == nil:
 		err = missing.Err()
 	case h.repairable(err) && h.log.givenUp.awaitsMarkers(h.log.view.Load()):
-		h.suspectFile(err)
+		h.SuspectFile(err)
 	default:
 		return err
 	}
@@ -293,7 +293,7 @@ func (l *Log) repairAborted(wrong map[*segment.Segment]bool) error {
 	for _, name := range changed {
 		l.dir.note("rebuilt transaction index, because it did not match the log", "partition", l.partition, "file", name)
 	}
-	l.Health().suspectFile(err)
+	l.Health().SuspectFile(err)
 	return err
 }
 

@@ -243,7 +243,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	transactions := false
 	for i := range v.Batches {
 		b := &v.Batches[i]
-		l.epochs.assign(b.LeaderEpoch, b.FirstOffset)
+		l.assignEpoch(b.LeaderEpoch, b.FirstOffset)
 		if b.Transactional {
 			transactions = true
 			l.verifying.End(b)

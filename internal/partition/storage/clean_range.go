@@ -71,7 +71,7 @@ func (l *Log) restartCompaction(cleaned, start, end kafka.Offset) Note {
 // headers.
 func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 	r, err := l.cleanRange(now)
-	l.Health().suspectFile(err)
+	l.Health().SuspectFile(err)
 	return r, l.readFailed(err)
 }
 

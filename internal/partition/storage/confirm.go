@@ -53,7 +53,7 @@ func (l *Log) CheckFirstBatch(s *Slice, copied kafka.LeaderEpoch) error {
 	}
 	if overlaps := s.first.Base < s.offset; overlaps { // that is normal at the log start
 		if err := s.seg.CheckAround(s.f, max(s.first.Base, s.seg.Base), s.view.baseAfter(s.seg), s.seg.Size()); err != nil {
-			l.Health().suspectFile(err)
+			l.Health().SuspectFile(err)
 			return l.readFailed(err)
 		}
 	}
@@ -86,6 +86,6 @@ func (l *Log) CheckGaps(s *Slice, mayRead bool, now time.Time) (done bool, err e
 		return true, nil
 	}
 	s.Release()
-	l.Health().suspectFile(err)
+	l.Health().SuspectFile(err)
 	return false, l.readFailed(err)
 }

@@ -52,8 +52,8 @@ func (v *view) damage() []segment.Damage {
 // Compacted reports whether compaction may have removed records from the log.
 func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Load() >= 0 }
 
-// suspectFile marks a segment as suspect if err says that it is corrupt.
-func (h Health) suspectFile(err error) {
+// SuspectFile marks a segment as suspect if err says that it is corrupt.
+func (h Health) SuspectFile(err error) {
 	err = h.noteRemoved(err)
 	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && h.log.view.Load() != nil {
 		base, _, _ := logfile.ParseSegmentName(path.Base(c.File))

@@ -26,6 +26,7 @@
 //     the position.
 //   - After a failed write or sync the log rejects every append (ErrFailed) because the state of
 //     the disk is no longer known. A write that only lacks space is different; see space.go.
+//     After the next Open, its bytes count as synced only once they have been written again.
 //   - Kafka can take over the directory at any time.
 //
 // The packages logfile, producer, disk and segment are below this one, and compaction and logmove

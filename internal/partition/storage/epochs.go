@@ -25,16 +25,16 @@ type EpochHistory struct {
 // assign records that epoch starts at start, dropping conflicting entries because the latest
 // information takes precedence. Conflicts occur when a follower appends its leader's batches after
 // a truncation. An epoch that is continued keeps its start.
-func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
+func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) (changed bool) {
 	if epoch < 0 || start < 0 {
-		return
+		return false
 	}
 	h.mu.RLock()
 	n := len(h.entries)
 	known := n > 0 && h.entries[n-1].Epoch == epoch && h.entries[n-1].Start <= start
 	h.mu.RUnlock()
 	if known {
-		return // the common case: another batch of the newest epoch
+		return false // the common case: another batch of the newest epoch
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,6 +49,7 @@ func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 	if n == 0 || h.entries[n-1].Epoch < epoch {
 		h.entries = append(h.entries, logfile.EpochStart{Epoch: epoch, Start: start})
 	}
+	return true
 }
 
 func (h *EpochHistory) latest() (logfile.EpochStart, bool) {
@@ -156,8 +157,8 @@ func (h *EpochHistory) list() []logfile.EpochStart {
 
 // toWrite returns the entries to write for a log that ends at end and whether the file must be
 // written at all. An epoch that starts at the log end offset has no records yet, and opening the
-// log would drop it. Such an epoch alone is therefore no reason to write the file. Otherwise every
-// restart would write a file for each partition that this broker leads.
+// log would drop it. Such an epoch alone is therefore no reason for a sync or a stop to write the
+// file.
 func (h *EpochHistory) toWrite(end kafka.Offset) ([]logfile.EpochStart, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

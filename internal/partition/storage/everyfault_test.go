@@ -101,6 +101,9 @@ func TestEveryCallFails(t *testing.T) {
 			if err := w.dir.Close(5); err != nil {
 				t.Fatalf("%v at %s (call %d), stop after it: %v", c.err, hit, n, err)
 			}
+			if lost := w.fsys.DropCache(); lost != nil {
+				t.Errorf("%v at %s (call %d): after a restart and a clean stop, the disk still lacks parts of %q", c.err, hit, n, lost)
+			}
 		}
 	}
 }

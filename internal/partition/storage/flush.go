@@ -8,7 +8,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Flush makes everything below upTo durable and moves the recovery point at least that far. It
@@ -44,9 +43,12 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 		log = nil
 	}
 	l.mu.Unlock()
-	flushed := l.dir.timeFlush()
-	err := l.syncSegments(path, segments, log, snapshots)
-	flushed()
+	err := l.writeAllAgain()
+	if err == nil {
+		flushed := l.dir.timeFlush()
+		err = l.syncSegments(path, segments, log, snapshots)
+		flushed()
+	}
 	if err == nil {
 		err = l.list.extend(active.Base)
 	}
@@ -158,6 +160,14 @@ func (l *Log) syncSegments(path string, segments []*segment.Segment, active *seg
 			return err
 		}
 	}
+	if err := l.syncNames(path); err != nil {
+		return err
+	}
+	return l.epochs.write(l.fs, path, l.EndOffset())
+}
+
+// syncNames makes the log's directory, its topic id and the names of its files durable.
+func (l *Log) syncNames(path string) error {
 	if l.newDir.Load() {
 		if err := l.syncNewDir(path); err != nil {
 			return err
@@ -173,19 +183,15 @@ func (l *Log) syncSegments(path string, segments []*segment.Segment, active *seg
 			return fmt.Errorf("sync directory %s: %w", path, err)
 		}
 	}
-	return l.epochs.write(l.fs, path, l.EndOffset())
+	return nil
 }
 
 // syncNewDir makes the directory name and the topic id of a new log durable.
 func (l *Log) syncNewDir(path string) error {
-	f, err := l.fs.Open(path+"/"+logfile.PartitionMetadataFile, vfs.ReadWrite)
-	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
-		l.namesDirty.Store(true)
-	}
-	if err != nil && !logfile.IsNotExist(err) {
+	if err := l.writeTopicIDAgain(path, true); err != nil {
 		return err
 	}
+	l.namesDirty.Store(true)
 	return l.dir.syncNames()
 }
 
@@ -234,6 +240,9 @@ func (l *Log) finishLocked() error {
 // settleLocked writes everything that is only in memory to the files, except for indexes and leader
 // epochs, which are written when they are synced. It returns the segments that need a sync.
 func (l *Log) settleLocked() ([]*segment.Segment, error) {
+	if err := l.writeAllAgain(); err != nil {
+		return nil, err
+	}
 	v := l.view.Load()
 	s := v.active()
 	end := s.Next()

@@ -137,6 +137,9 @@ func (l *Log) noteSynced(m writtenMark) {
 	if s != m.active || l.generation.Load() != m.generation || l.writableLocked() != nil || l.recovery.Load() < s.Base {
 		return
 	}
+	if !l.inherited.done() {
+		return
+	}
 	if s.File.Err() != nil { // the sync of the file system may not have reported it again
 		return
 	}

@@ -41,7 +41,7 @@ func (h Health) Adopt() (gaps []Gap, _ error) {
 		case logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil:
 			return gaps, fmt.Errorf("look for gaps in %s: %w", l.Path(), err)
 		case err != nil:
-			h.suspectFile(err)
+			h.SuspectFile(err)
 		case next < after.Base:
 			gaps = append(gaps, Gap{First: next, Last: after.Base - 1, Before: s.File.Path(), After: after.File.Path()})
 			h.Suspect(s.Base)

@@ -48,9 +48,10 @@ type Log struct {
 	newDir  atomic.Bool
 	failure atomic.Pointer[error]
 	// moving is set if this log is being copied to another directory.
-	moving    atomic.Bool
-	enlisted  atomic.Bool // see PendingWork
-	lastFlush atomic.Pointer[time.Time]
+	moving      atomic.Bool
+	enlisted    atomic.Bool // see PendingWork
+	hasNewEpoch atomic.Bool // it is in line for WriteEpochs
+	lastFlush   atomic.Pointer[time.Time]
 	// written is set from the first append after a periodic sync until the next one; see syncLine.
 	written atomic.Bool
 	inLine  linePlace
@@ -113,7 +114,8 @@ type Log struct {
 
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already
 	// done. Truncations hold it as well. Lock it before mu.
-	flushing sync.Mutex
+	flushing  sync.Mutex
+	inherited inheritedWrites
 }
 
 // Partition returns the topic name and partition number, as derived from the directory name.
@@ -289,7 +291,7 @@ func (l *Log) AssignEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 		return err
 	}
 	latest, _ := l.LatestEpoch()
-	l.epochs.assign(epoch, offset)
+	l.assignEpoch(epoch, offset)
 	if epoch >= latest {
 		return nil
 	}

@@ -19,8 +19,9 @@ type PendingWork struct {
 	dir   *Dir
 	syncs syncLine // these wait for a minute, so they aren't among the logs below
 
-	mu   sync.Mutex // taken last
-	logs []*Log
+	mu        sync.Mutex // taken last
+	logs      []*Log
+	newEpochs []*Log // see TakeNewEpochs
 }
 
 // PendingWork returns the list of the logs with background work.

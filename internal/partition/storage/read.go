@@ -154,7 +154,7 @@ func (l *Log) readCurrent(by disk.Reader, offset kafka.Offset, maxBytes int, min
 		}
 		if err != nil && err != ErrRemote {
 			err = l.Health().noteRemoved(err)
-			l.Health().suspectFile(err)
+			l.Health().SuspectFile(err)
 			err = l.readFailed(err)
 		}
 		return s, err
@@ -357,7 +357,7 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t segment.T
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.Health().suspectFile(err)
+			l.Health().SuspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}
@@ -395,7 +395,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error)
 		v := l.view.Load()
 		t, ok, err = v.offsetOfMaxTimestamp()
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.Health().suspectFile(err)
+			l.Health().SuspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}

@@ -28,7 +28,8 @@ import (
 // truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
 // the previous one. The segments after that are dropped. Indexes and producer state are rebuilt.
 // Segments below the recovery point are trusted at first, and verified when they are first read
-// (segment.unverified). torn.go has the exception for the last batches that were synced.
+// (segment.unverified). torn.go has the exception for the last batches that were synced. What
+// recovery keeps above the recovery point may still not be on the disk; see inherited.go.
 
 // openOptions contains what is already known about a log before it is opened.
 type openOptions struct {
@@ -218,10 +219,7 @@ func (l *opening) settleProducers(end kafka.Offset) error {
 	}
 	l.beginArrivalsLocked(l.now, end)
 	if !l.clean {
-		// Snapshots below the recovery point were synced before it advanced past them. The others
-		// may not be synced.
-		i, _ := slices.BinarySearch(l.snapshots.offsets, l.recoveryPoint)
-		l.snapshots.unsynced = slices.Clone(l.snapshots.offsets[i:])
+		l.inheritSmallFiles()
 	}
 	return nil
 }
@@ -694,6 +692,7 @@ type recoveryPass struct {
 	s             *segment.Segment
 	f             vfs.File
 	size          int64             // of the file
+	syncedTo      int64             // the position after the last batch below the recovery point
 	below         bool              // see recoverSegment
 	known         kafka.Offset      // the producer state already includes the batches below it
 	epoch         kafka.LeaderEpoch // of the last intact batch whose epoch isn't doubted
@@ -706,7 +705,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		return 0, false, fmt.Errorf("recover segment: %w", err)
 	}
 	defer s.File.Release()
-	p := &recoveryPass{recoveryStart: from, s: s, f: f, size: s.Size(), below: below, known: from.ps.End, epoch: kafka.NoLeaderEpoch}
+	p := &recoveryPass{recoveryStart: from, s: s, f: f, size: s.Size(), syncedTo: from.pos, below: below, known: from.ps.End, epoch: kafka.NoLeaderEpoch}
 	scan := segment.ScanBatches(f, p.pos, p.size)
 	defer scan.Close()
 	reported := p.pos // the part that l.dir.recovered already includes
@@ -746,6 +745,9 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	if err := p.idx.Finish(aborted, nextStartMayTrust); err != nil {
 		return 0, false, err
 	}
+	if !below {
+		l.inheritTail(s, p.syncedTo)
+	}
 	return p.size - p.pos, zeros, nil
 }
 
@@ -767,6 +769,9 @@ func (l *opening) keepBatch(p *recoveryPass, b *record.Facts, pos, end int64) er
 		if e, ok := p.ps.Apply(b); ok {
 			p.aborted = append(p.aborted, e)
 		}
+	}
+	if b.LastOffset < l.recoveryPoint {
+		p.syncedTo = end
 	}
 	p.next, p.pos = b.LastOffset+1, end
 	return nil

@@ -126,7 +126,7 @@ func (l *Log) expiredSegments(now time.Time) (expiredSegments, error) {
 func (l *Log) newestTimestamp(s *segment.Segment) (int64, error) {
 	t, err := s.LargestTimestamp()
 	var damaged *logfile.CorruptError
-	l.Health().suspectFile(err)
+	l.Health().SuspectFile(err)
 	if errors.As(err, &damaged) {
 		// An unreadable segment must not keep all later ones on disk forever.
 		t, err = s.LastWritten()

@@ -31,7 +31,7 @@ func (r *Rewrite) LogChanged(err error) bool {
 }
 
 // Suspect has a segment checked if err says that it is corrupt.
-func (r *Rewrite) Suspect(err error) { r.log.Health().suspectFile(err) }
+func (r *Rewrite) Suspect(err error) { r.log.Health().SuspectFile(err) }
 
 // Aborted returns the aborted transactions overlapping [from, to).  Unlike Kafka, it includes those
 // below the log start offset, because their records return if the checkpoint of that offset is

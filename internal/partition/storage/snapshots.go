@@ -142,6 +142,15 @@ func (p *snapshotFiles) sync(path string, offset kafka.Offset) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
+// writeAgain writes a producer snapshot to the same place, unless it has been removed.
+func (p *snapshotFiles) writeAgain(offset kafka.Offset) error {
+	f, err := p.fs.Open(p.path+"/"+logfile.SegmentName(offset, logfile.SnapshotSuffix), vfs.ReadWrite)
+	if err != nil {
+		return logfile.UnlessNotExist(err)
+	}
+	return errors.Join(segment.WriteFileAgain(f), f.Close())
+}
+
 // dropLocked removes the producer snapshots for which drop returns true.
 func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
 	if !slices.ContainsFunc(p.offsets, drop) {

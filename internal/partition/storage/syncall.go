@@ -77,6 +77,9 @@ func (l *Log) CloseUnsynced() error {
 // writeAllLocked writes everything that is only in memory to the files.
 func (l *Log) writeAllLocked() (*unsettled, error) {
 	segments, err := l.settleLocked()
+	if err == nil && l.newDir.Load() {
+		err = l.writeTopicIDAgain(l.path, false)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -143,6 +143,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := s.Truncate(offset); err != nil {
 		return err
 	}
+	l.inherited.truncated(s)
 	if len(gone) > 0 || s.Size() == 0 {
 		l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	}

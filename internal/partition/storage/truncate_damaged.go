@@ -92,7 +92,7 @@ func (h Health) checkTruncation(offset kafka.Offset) error {
 	defer s.File.Release()
 	switch err := s.CheckTruncation(f, offset, v.baseAfter(s)); {
 	case h.repairable(err):
-		h.suspectFile(err)
+		h.SuspectFile(err)
 		return fmt.Errorf("%w: %w", kerr.KafkaStorageError.With("truncation of %v waits for a check", h.log.partition), err)
 	case isDamagedSegment(err) && !h.log.hasCheckpoints():
 		return fmt.Errorf("truncate %v to %d: %w", h.log.partition, offset, err)
@@ -108,7 +108,7 @@ func (h Health) suspendProducersLocked(err error, now time.Time) error {
 	if !h.repairable(err) {
 		return err
 	}
-	h.suspectFile(err)
+	h.SuspectFile(err)
 	var unstable kafka.Offset
 	if ds := l.Damage(); ds != nil {
 		if ps, err := l.producersAtLocked(l.view.Load().segments, ds[0].First, now, false, nil); err == nil {

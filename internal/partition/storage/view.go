@@ -77,7 +77,7 @@ func (o segmentOwner) Active() *segment.Segment   { return o.l.view.Load().activ
 func (o segmentOwner) Truncations() uint64        { return o.l.generation.Load() }
 func (o segmentOwner) NamesChanged()              { o.l.namesDirty.Store(true) }
 func (o segmentOwner) Suspect(base kafka.Offset)  { o.l.dir.repairQueue.add(o.l, base) }
-func (o segmentOwner) ReportCorruption(err error) { o.l.Health().suspectFile(err) }
+func (o segmentOwner) ReportCorruption(err error) { o.l.Health().SuspectFile(err) }
 
 func (o segmentOwner) Files() disk.DirFiles {
 	files := disk.DirFiles{Cache: o.l.files.Cache}

@@ -156,6 +156,8 @@ func (d *dirLoop) start() {
 	d.done.Go(d.reportGaps)
 	d.done.Go(d.checkpoint)
 	d.done.Go(d.prepareRolls)
+	d.done.Go(d.writeAgain)
+	d.done.Go(d.writeEpochs)
 	if d.o.SyncInterval > 0 {
 		d.done.Go(d.syncPeriodically)
 	}

@@ -116,8 +116,11 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 	if err := opt.FS.MkdirAll(r.dir); err != nil {
 		return nil, fmt.Errorf("create directory %s: %w", r.dir, err)
 	}
-	if err := opt.FS.SyncDir(opt.MetadataLogDir); err != nil {
-		return nil, fmt.Errorf("sync %s: %w", opt.MetadataLogDir, err)
+	// The last process may have ended before the name of a vote or of a snapshot was durable.
+	for _, dir := range []string{opt.MetadataLogDir, r.dir} {
+		if err := opt.FS.SyncDir(dir); err != nil {
+			return nil, fmt.Errorf("sync %s: %w", dir, err)
+		}
 	}
 	if err := r.findSnapshots(); err != nil {
 		return nil, err
