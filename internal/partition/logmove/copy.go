@@ -223,7 +223,7 @@ func readInto(l *storage.Log, buf []byte, offset kafka.Offset, limit int, end ka
 	buf = buf[:s.Len()]
 	if m, err := s.ReadAt(buf, 0); m < len(buf) {
 		if err == nil || errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
+			return s, buf, s.Corrupt("the file ends %d bytes too early", len(buf)-m)
 		}
 		return s, buf, fmt.Errorf("copy %v: %w", l.Partition(), err)
 	}

@@ -298,6 +298,7 @@ func (s *Set) deleteLog(r *Replica, why error, remove func(*Dir, *storage.Log)) 
 	r.stop(why)
 	s.ledger.Forget(r.key())
 	s.endMove(r, false)
+	s.deleteWaitingCopies(r)
 	s.deleteCancelled(r)
 	if d := s.dirs.Of(r.Log()); !s.keep(d, r.Log(), intact) {
 		remove(d, r.Log())

@@ -28,9 +28,6 @@ type move struct {
 	// the controller has committed it. If the move is cancelled after that, the current directory
 	// must be reported again.
 	asked, accepted bool
-	// failed is set if the current log can't be read. The move is not retried before the next
-	// start.
-	failed bool
 }
 
 // MoveState describes the next step of a replica's move.
@@ -72,6 +69,7 @@ func (s *Set) IntendedDir(p kafka.TopicPartition) string {
 func (r *Replica) beginMove(future *storage.Log, to *Dir) {
 	r.mu.Lock()
 	r.move = &move{log: future, copy: logmove.NewCopy(future), dir: to}
+	r.moveMetDamage = false
 	r.moveTarget.Store(to)
 	r.Log().SetMoving(true)
 	r.mu.Unlock()
@@ -110,6 +108,15 @@ func (s *Set) endMove(r *Replica, failed bool) {
 	}
 }
 
+// deleteWaitingCopies deletes the copies of a deleted replica whose move had not resumed yet.
+func (s *Set) deleteWaitingCopies(r *Replica) {
+	for _, d := range s.Dirs() {
+		if l := d.Future(r.partition); l != nil && l.TopicID() == r.topicID && d.Online() && !hangs(d) {
+			s.dirs.Delete(d, l)
+		}
+	}
+}
+
 // abandonMove cancels a move because the log being copied is lost. The copy is kept on disk for the
 // next start.
 func (s *Set) abandonMove(r *Replica) { s.forgetMove(r) }
@@ -128,7 +135,7 @@ func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n
 		return MoveMore, 0, buf
 	}
 	m, log := r.move, r.Log()
-	if m == nil || m.failed || r.role.Load().offline != nil {
+	if m == nil || r.role.Load().offline != nil {
 		r.mu.Unlock()
 		return MoveDone, 0, buf
 	}
@@ -229,8 +236,8 @@ func (r *Replica) moveFailed(m *move, from *storage.Log, err error) MoveState {
 //
 //   - If the disk with the copy failed, the replica remains where it is. The same goes for a disk
 //     without free space, where the copy would take space from others.
-//   - If the current log has a corrupt batch, the replica continues to serve the rest but can't
-//     move.
+//   - If the current log has a corrupt batch, the move is cancelled. It would keep the replica
+//     from handing its leadership over, which a repair may need.
 //   - If the current log can't be read, the replica goes offline, as after any other failed read.
 func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) MoveState {
 	s := r.set
@@ -248,11 +255,13 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 		s.opts.Note("move to another log directory was cancelled, because that directory lacks room", r.partition, fmt.Errorf("free space in %s, and ask again", m.dir.Name))
 		s.cancelMove(r)
 	case errors.As(err, &bad):
-		s.opts.Note("replica can't move to another log directory, because its log is corrupt", r.partition,
-			fmt.Errorf("%w. When that is repaired, cancel the reassignment and execute it again", err))
+		s.opts.Note("move to another log directory was cancelled, because the log is corrupt", r.partition,
+			fmt.Errorf("%w. When that is repaired, execute the reassignment again", err))
+		from.Health().SuspectFile(err)
 		r.mu.Lock()
-		m.failed = true
+		r.moveMetDamage = true
 		r.mu.Unlock()
+		s.cancelMove(r)
 	default:
 		s.opts.Note("move to another log directory failed", r.partition, err)
 		s.abandonMove(r)

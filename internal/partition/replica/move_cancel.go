@@ -20,7 +20,8 @@ type cancelledMove struct {
 	next kafka.Offset // the original has everything below it
 }
 
-// cancelMove ends a move at an operator's request. The caller must hold Set.changing.
+// cancelMove ends a move that can't go on, or at an operator's request.
+// The caller must hold Set.changing.
 func (s *Set) cancelMove(r *Replica) {
 	r.mu.Lock()
 	m := r.move

@@ -219,8 +219,9 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) Partiti
 		return p
 	}
 	defer r.mu.Unlock()
+	p.MoveFailed = r.moveMetDamage
 	if r.move != nil {
-		p.MoveLag, p.MoveFailed = max(p.LogEnd-r.move.log.EndOffset(), 0), r.move.failed
+		p.MoveLag = max(p.LogEnd-r.move.log.EndOffset(), 0)
 	}
 	if r.leader == nil {
 		if ro := r.role.Load(); r.fetchedIn != nil && r.fetchedIn.epoch == ro.epoch {

@@ -1,0 +1,74 @@
+package replica
+
+// These tests change the original during its move.
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// TestCopyDropsDeletedSegments deletes records during a move. Retention leaves the copy alone, so
+// the move itself must free their space.
+func TestCopyDropsDeletedSegments(t *testing.T) {
+	m := newMover(t)
+	m.must(m.open())
+	m.must(m.writes(100))
+	r := m.replica(0)
+	m.must(m.set.AlterDir(t0, r.Partition(), "/b"))
+	copied := m.dirs[1].Future(r.Partition())
+	for copied.EndOffset() < 80 {
+		m.step()
+	}
+	before := copied.Size()
+	m.must(m.deleteRecords(70))
+	m.step()
+	if copied.EndOffset() < 80 || copied.Size() > before/2 {
+		t.Errorf("the copy ends at %d and has %d bytes, and had %d before the deletion", copied.EndOffset(), copied.Size(), before)
+	}
+	m.finish()
+	m.must(m.check(true))
+}
+
+// TestMoveMeetsDamage checks that a move gives way to the repair. While it lasts, the replica is
+// neither compacted nor hands its leadership over.
+func TestMoveMeetsDamage(t *testing.T) {
+	f := func(damage func(m *mover, segment string)) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(30)))
+		r := m.replica(0)
+		m.must(m.set.AlterDir(t0, r.Partition(), "/b"))
+		m.step()
+		damage(m, "/a/t-0"+firstSegment)
+		m.finish()
+		if r.movesTo() != nil || r.Log().Moving() || r.role.Load().offline != nil || !r.moveMetDamage {
+			t.Errorf("moves to %v, compaction paused %v, offline %v; notes %q", r.movesTo(), r.Log().Moving(), r.role.Load().offline, m.notes)
+		}
+		if want := []string{"/a/t-0", "/b/t-0-delete"}; !slices.Equal(m.names(), want) {
+			t.Errorf("directories %q, want %q", m.names(), want)
+		}
+	}
+	f(func(m *mover, segment string) { m.must(m.fsys.FlipBit(segment, 8*450)) })
+	f(func(m *mover, segment string) {
+		file, err := m.fsys.Open(segment, vfs.ReadWrite)
+		m.must(err)
+		m.must(errors.Join(file.Truncate(450), file.Close()))
+	})
+}
+
+// TestWaitingCopyGoesWithItsReplica deletes a topic while a move waits, as it does for a replica
+// that lacks records. Its copy would keep its space, and block the next move of that name.
+func TestWaitingCopyGoesWithItsReplica(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(30), m.set.AlterDir(t0, m.replica(0).Partition(), "/b")))
+	m.step()
+	m.set.abandonMove(m.replica(0))
+	remove, _ := recreation()
+	m.commit(remove)
+	if want := []string{"/a/t-0-delete", "/b/t-0-delete"}; !slices.Equal(m.names(), want) {
+		t.Errorf("directories %q, want %q", m.names(), want)
+	}
+}
