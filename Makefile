@@ -95,7 +95,7 @@ seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five
 	$(long) ./internal/sim -run 'TestTorn' -first $(SEED) -seeds 2000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -first $(SEED) -seeds 10000
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -first $(SEED) -seeds 500 -losses 200
-	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestSalvage$$|TestScenarios$$' -first $(SEED) -seeds 100
+	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestFailedSyncs$$|TestMovesWithDeletions$$|TestSalvage$$|TestScenarios$$' -first $(SEED) -seeds 100
 	$(long) ./internal/partition/storage -all-seeds
 	$(long) ./internal/cluster/controller -run RandomOperations -rapid.seed $(SEED) -rapid.checks 5000
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -first $(SEED) -seeds 1500

@@ -98,11 +98,15 @@ type broker struct {
 	ids      [2]kafka.ProducerID // the next producer id, and the end of the block
 
 	hearing
-	judging   bool                           // the replicas are handling verdicts on their followers
-	fetchedIn map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
-	assigning []assignment                   // the first one is on its way to the controller
-	gaps      map[kafka.TopicPartition]bool  // the only replicas that it has opened with a gap
-	failedLog string                         // the directory of the log that had an I/O error
+	judging    bool                           // the replicas are handling verdicts on their followers
+	fetchedIn  map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
+	assigning  []assignment                   // the first one is on its way to the controller
+	gaps       map[kafka.TopicPartition]bool  // the only replicas that it has opened with a gap
+	moving     map[*replica.Replica]bool      // the replicas whose move has a step planned
+	moved      map[*storage.Log]bool          // the logs that this process has moved into their directory
+	cleaning   bool                           // a clean of several steps is under way
+	wroteAgain bool                           // it has written the unsynced ends of its logs again
+	failedLog  string                         // the directory of the log that had an I/O error
 }
 
 // properties returns the configuration shared by all nodes. The parts under test receive their
@@ -133,6 +137,7 @@ func newBroker(n *raftNode) (*broker, error) {
 	}
 	b.contacts = make(map[kafka.BrokerID]*contact)
 	b.gaps = make(map[kafka.TopicPartition]bool)
+	b.moving, b.moved = make(map[*replica.Replica]bool), make(map[*storage.Log]bool)
 	b.incarnation = n.c.w.UUID("incarnations")
 	n.incarnation = b.incarnation
 	n.disk.SetClock(func() time.Time { return n.clock().Add(n.c.data.cfg.FilesAhead) })
@@ -567,6 +572,12 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 			b.n.disk.SetCapacity(0) // as the error advises
 			l, _, err = dir.RepairQueue().Reopen(p.Partition, config, b.n.clock())
 		}
+		if p.Kind == logfile.Future && b.n.c.data.rotten(b.n.id, p.Partition, err) {
+			if err := dir.SetAside(p); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
 			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
 			b.n.c.Stats["damaged logs refused"]++
@@ -675,6 +686,10 @@ func (b *broker) recover() error {
 	b.startReplicas()
 	b.startScrub()
 	b.in(time.Second, b.review)
+	b.in(100*time.Millisecond, b.writeAgain)
+	if b.n.c.data.cfg.WritesEpochs {
+		b.soon(b.writeEpochs)
+	}
 	b.maintain()
 	if b.n.c.data.losesFiles() {
 		b.soon(b.keepLogs)
@@ -807,7 +822,6 @@ func (b *broker) serve() {
 func (b *broker) Dirs() (open []*replica.Dir, lost []string) { return b.dirs, nil }
 func (b *broker) Cordoned(string) bool                       { return false }
 func (b *broker) Rolled(*storage.Log)                        {}
-func (b *broker) Moving(*replica.Replica)                    {}
 
 // Removed erases a directory in a rig. Other runs keep it, so that their disks fill up.
 func (b *broker) Removed(dir *storage.Dir, name string, delay time.Duration) {

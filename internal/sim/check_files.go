@@ -288,7 +288,7 @@ func (d *partitions) lostLastLeader() (topics []string) {
 // no replica moves. The controller cancels a replacement up to a second after the last repair.
 func (d *partitions) recovered() bool {
 	ailing := func(n *raftNode) bool {
-		return !n.serves() || n.doomed || n.broker.offline != nil || n.state.next != n.role.LogEnd
+		return !n.serves() || n.doomed || n.broker.offline != nil || n.broker.unfinishedMove() != nil || n.state.next != n.role.LogEnd
 	}
 	if slices.ContainsFunc(d.c.nodes, ailing) || d.undeleting || d.calmAcks == 0 {
 		return false

@@ -80,6 +80,9 @@ func (k *partitionCheck) checkMoved(id int32, p *metadata.Partition) {
 		k.c.w.Fail("D18", "partition %d is still being reassigned after healing: %+v", id, *p)
 	}
 	for _, n := range k.c.nodes {
+		if n.serves() {
+			n.broker.checkMovesEnded()
+		}
 		if n.broker != nil && !p.HasReplica(n.id) && n.broker.dir().Log(ownPartition(id)) != nil {
 			k.c.w.Fail("D18", "node %d keeps a log of partition %d, whose replicas are %v", n.id, id, p.Replicas)
 		}

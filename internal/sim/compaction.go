@@ -76,6 +76,19 @@ func (b *broker) syncPeriodically(dir *storage.Dir, now time.Time) error {
 	return errors.Join(append(errs, dir.PendingWork().Save(due))...)
 }
 
+// writeEpochs writes the new leader epochs, as package storageloop does.
+func (b *broker) writeEpochs() error {
+	b.in(upTo(b.n.c.w.Rand("epochs"), 2*time.Second), b.writeEpochs)
+	var errs []error
+	for _, dir := range b.onlineDirs() {
+		for _, l := range inOrder(dir.PendingWork().TakeNewEpochs()) {
+			b.n.c.Stats["epochs written early"]++
+			errs = append(errs, l.WriteEpochs())
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // keepLogs does the work of package storageloop: it syncs rolled segments, removes deleted ones,
 // and compacts. Brokers clean at different rates, so that their logs differ.
 func (b *broker) keepLogs() error {
@@ -95,12 +108,10 @@ func (b *broker) keepLogs() error {
 			if b.n.c.w.Rand("cleans").IntN(2*int(b.n.id)) > 0 || b.n.c.w.Now.After(b.n.c.data.until) {
 				continue
 			}
-			// A node only logs the error of a clean. The log must still heal. One that lacks space
-			// is tried again later.
-			if err := b.clean(l); vfs.NoSpace(err) && b.n.reserve() > 0 {
-				b.n.c.Stats["cleans without space"]++
-			} else if !b.n.c.data.faulty(b.n.id, l.Partition().Partition) {
-				errs = append(errs, err)
+			if b.n.c.data.cfg.Files.SlowCleans {
+				b.cleanInSteps(l)
+			} else {
+				errs = append(errs, b.unexcused(l, b.clean(l, b.n.c.data.cleaner())))
 			}
 		}
 		errs = append(errs, dir.Err())
@@ -108,17 +119,53 @@ func (b *broker) keepLogs() error {
 	return errors.Join(errs...)
 }
 
+// unexcused drops the error of a clean if a fault explains it. A node only logs that, and the log
+// must still heal. A clean that lacks space is tried again later.
+func (b *broker) unexcused(l *storage.Log, err error) error {
+	if vfs.NoSpace(err) && b.n.reserve() > 0 {
+		b.n.c.Stats["cleans without space"]++
+		return nil
+	}
+	if b.n.c.data.faulty(b.n.id, l.Partition().Partition) {
+		return nil
+	}
+	return err
+}
+
+// cleanInSteps begins a clean that lets anything happen before each of its new segments enters the
+// log. A broker has one cleaner.
+func (b *broker) cleanInSteps(l *storage.Log) {
+	if b.cleaning {
+		return
+	}
+	c := b.n.c
+	b.cleaning = true
+	b.spawn(func(t *task) {
+		err := b.clean(l, newCleaner(func(int) error {
+			c.Stats["steps of cleans"]++
+			return t.sleep(1 + upTo(c.w.Rand("steps of cleans"), 300*time.Millisecond))
+		}))
+		b.cleaning = false
+		if errors.Is(err, compaction.ErrAborted) || l.Dir().Err() != nil {
+			c.Stats["cleans aborted"]++
+		} else if err := b.unexcused(l, err); err != nil {
+			b.soon(func() error { return err })
+		}
+	})
+}
+
 func inOrder(logs []*storage.Log) []*storage.Log {
 	return slices.SortedFunc(slices.Values(logs), func(a, b *storage.Log) int { return cmp.Compare(a.Path(), b.Path()) })
 }
 
-func newCleaner() *compaction.Cleaner {
-	c, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+// newCleaner returns a cleaner. pace may be nil.
+func newCleaner(pace func(bytes int) error) *compaction.Cleaner {
+	c, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9, Pace: pace})
 	must(err)
 	return c
 }
 
-func (b *broker) clean(l *storage.Log) error {
+func (b *broker) clean(l *storage.Log, cleaner *compaction.Cleaner) error {
 	d, id, now := b.n.c.data, l.Partition().Partition, b.n.c.w.Now
 	dirty, err := l.CleanRange(now)
 	if err != nil || dirty.CleanableBytes == 0 {
@@ -136,13 +183,14 @@ func (b *broker) clean(l *storage.Log) error {
 		now = start
 	}
 	d.cleaned[id] = max(d.cleaned[id], dirty.FirstUncleanable)
-	stats, err := d.cleaner().Clean(l, dirty, now)
+	stats, err := cleaner.Clean(l, dirty, now)
 	d.c.w.Log("n%d compacts %v below %d, and keeps %d of %d records: %v", b.n.id, l.Partition(), dirty.FirstUncleanable, stats.RecordsKept, stats.RecordsRead, err)
 	if err != nil {
-		d.cleaner().Release() // or the next clean would write what this one has buffered
+		cleaner.Release() // or the next clean would write what this one has buffered
 		return err
 	}
 	d.c.Stats["records compacted"] += int(stats.RecordsRead - stats.RecordsKept)
+	d.c.countIf(b.moved[l], "moved replicas compacted")
 	return l.Dir().Checkpoints().WriteCleanedOffsets()
 }
 

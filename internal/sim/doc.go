@@ -14,6 +14,9 @@
 // TestFloor cuts the power of all nodes, and compares the elections with Kafka's. TestTornSectors
 // and TestTornVoters let it destroy the sector in which a sync has ended.
 //
+// TestFailedSyncs restarts a node without a reboot after an error of its disk, and empties its page
+// cache later. TestMovesWithDeletions moves replicas between directories while retention runs.
+//
 // TestTogether draws features independently, and lets them act on one topic. TestUndelete,
 // TestTiered and TestStandby are scripts for one feature each, which may lose or delete records on
 // purpose; see rig_test.go. Package assembly builds each broker, as it does in a server.

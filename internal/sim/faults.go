@@ -21,6 +21,7 @@ func (c *RaftCluster) faults(end time.Time) {
 	c.inject("replace", c.cfg.ReplaceEvery, end, func(r *rand.Rand) { c.replaceDisk(c.anyNode(r)) })
 	c.inject("forget", c.cfg.ForgetEvery, end, func(r *rand.Rand) { c.forget(c.nodes[r.IntN(c.cfg.Voters)]) })
 	c.inject("disk-error", c.cfg.DiskErrorEvery, end, c.diskError)
+	c.inject("sync-error", c.cfg.SyncErrorEvery, end, c.failSync)
 	c.inject("rot", c.cfg.RotEvery, end, c.rot)
 	c.inject("restore", c.cfg.RestoreEvery, end, c.backUp)
 	c.inject("step", c.cfg.StepEvery, end, c.stepClock)

@@ -37,6 +37,8 @@ type FilesConfig struct {
 	// LosesPower lets one broker at a time lose unsynced records; see power.go. Without it, only
 	// brokers with flush.messages=1 lose power.
 	LosesPower bool
+	// SlowCleans lets a clean take several steps.
+	SlowCleans bool
 }
 
 // FileFault is a way to lose the records of a segment.

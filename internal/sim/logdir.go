@@ -77,8 +77,10 @@ func (b *broker) exit(failed bool) {
 	if failed {
 		err := b.close()
 		b.n.c.w.Log("n%d closes its failed directory: %v", b.n.id, err)
+		b.n.exitAfterError(false)
+	} else {
+		b.n.crashWith(true, true)
 	}
-	b.n.crashWith(!failed, true)
 	b.n.startAfter(100 * time.Millisecond)
 }
 
@@ -679,7 +681,9 @@ const (
 	diskReplaced DiskFate = "replaced" // empty
 )
 
-func (c *DataConfig) twoDirs() bool { return c.Files.Disk != "" || c.Guarded }
+func (c *DataConfig) twoDirs() bool {
+	return c.Files.Disk != "" || c.Guarded || c.Operations.MoveDirEvery > 0
+}
 
 // openDirs locks the broker's log directories.
 func (b *broker) openDirs() error {

@@ -28,6 +28,8 @@ type OperationsConfig struct {
 	DeleteEvery    time.Duration // DeleteRecords
 	WipeEvery      time.Duration // a broker loses all of its partitions' files
 	LogErrorEvery  time.Duration // a write or sync of a segment fails
+	// MoveDirEvery gives each broker two log directories, and moves a replica between them.
+	MoveDirEvery time.Duration
 	// RotEvery damages a sealed segment, and runs the scrubber and the repair.
 	RotEvery time.Duration
 	// RotActiveEvery damages an active segment. It needs RotEvery.
@@ -108,6 +110,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("delete", o.DeleteEvery, end, d.deleteRecords)
 	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
 	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
+	d.c.inject("move-dir", o.MoveDirEvery, end, d.moveReplica)
 	d.c.inject("slow", o.SlowEvery, end, d.slowDisks)
 	d.c.inject("rot", o.RotEvery, end, d.rot)
 	d.c.inject("rot-active", o.RotActiveEvery, end, d.rotActive)
@@ -284,7 +287,9 @@ func (b *broker) maintain() {
 			errs = append(errs, b.unlessRotten(r.Log(), err))
 		}
 		if b.n.c.w.Rand("retention").IntN(5) == 0 {
-			errs = append(errs, b.dir().Checkpoints().WriteStartOffsets())
+			for _, d := range b.onlineDirs() {
+				errs = append(errs, d.Checkpoints().WriteStartOffsets())
+			}
 		}
 		return errors.Join(errs...)
 	})

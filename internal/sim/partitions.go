@@ -85,6 +85,9 @@ type DataConfig struct {
 	Scripted bool
 	// Guarded gives each broker two directories, and the guards against one that hangs.
 	Guarded bool
+	// WritesEpochs lets the brokers write a new leader epoch soon. Without it, the next sync does,
+	// as in a directory with a long line of such logs.
+	WritesEpochs bool
 	// Properties has further keys for the files of all nodes.
 	Properties map[string]string
 
@@ -237,7 +240,7 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	c := NewRaftCluster(w, cfg, nil)
 	c.data = &partitions{c: c, cfg: data, config: sync.OnceValue(data.brokerConfig), filesCheck: newFilesCheck(), sightings: newSightings(), keepers: map[int32]*raftNode{}}
 	c.data.controllerConfig = sync.OnceValue(func() *config.Broker { return propertiesWith(data.Properties) })
-	c.data.cleaner = sync.OnceValue(newCleaner)
+	c.data.cleaner = sync.OnceValue(func() *compaction.Cleaner { return newCleaner(nil) })
 	c.data.rotBelow = map[rotPlace]kafka.Offset{}
 	c.data.flipped, c.data.intact = map[batchStart]bool{}, map[batchStart]bool{}
 	c.data.held = map[placement]bool{}

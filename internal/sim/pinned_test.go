@@ -29,7 +29,7 @@ type countedSeed struct {
 func countedSeeds() []countedSeed {
 	return []countedSeed{
 		{run: quorum(nil), seed: 1798715403, meets: newVoterLostLog},
-		{run: quorum(scrubbing), seed: 1798703850, meets: bootstrapUnread},
+		{run: quorum(scrubbing), seed: 1358, meets: bootstrapUnread},
 
 		{run: operated(nil), seed: 953, meets: outOfRangeInFlight},
 		{run: operated(nil), seed: 902, meets: tailUncheckable},
@@ -38,9 +38,9 @@ func countedSeeds() []countedSeed {
 
 		{run: tieredLoss, seed: 229, meets: searchMeetsLoss},
 
-		{run: together, seed: 1808900605, meets: unwritableAgain},
-		{run: together, seed: 1808900025, meets: preferredTooEarly},
-		{run: together, seed: 1808900103, meets: rotDuringCopy},
+		{run: togetherPlainly, seed: 1808900605, meets: unwritableAgain},
+		{run: togetherPlainly, seed: 1808900025, meets: preferredTooEarly},
+		{run: togetherPlainly, seed: 1808900103, meets: rotDuringCopy},
 		{run: togetherMildly, seed: 82, meets: copiesAtOnce},
 		{run: togetherMildly, seed: 6999, meets: indexesRemoved},
 		{run: togetherMildly, seed: 1800314072, meets: secondLogMoved, excuses: []Excuse{healedByOperator}},
@@ -81,11 +81,11 @@ func mutantSeeds() []mutantSeed {
 
 		{togetherMildly, 1800000055, "NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
 			mutant.Edit{"partition/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}},
-		{together, 1809210367, "FirstCopyMixesLeaders", "a first copy takes all of its compacted part from one leader",
+		{togetherPlainly, 1809210367, "FirstCopyMixesLeaders", "a first copy takes all of its compacted part from one leader",
 			mutant.Edit{"partition/replica/first_copy.go", `if beginAgain {`, `if false && beginAgain {`}},
-		{together, 1812003374, "FirstBatchUnchecked", "a standby's first batch must have the epoch in its source's history",
+		{togetherPlainly, 1812003374, "FirstBatchUnchecked", "a standby's first batch must have the epoch in its source's history",
 			mutant.Edit{"partition/replica/damage.go", ` || q.Offset == log.LogStartOffset()`, ``}},
-		{together, 1812003277, "EpochsInGapsUnknown", "a follower learns the leader epochs that begin in gaps",
+		{togetherPlainly, 1812003277, "EpochsInGapsUnknown", "a follower learns the leader epochs that begin in gaps",
 			mutant.Edit{"partition/replica/follow.go", `if f.GapEpochs != nil {`, `if false {`}},
 		{togetherMildly, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
 			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},

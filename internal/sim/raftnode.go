@@ -526,7 +526,7 @@ func (n *raftNode) guard(f func() error) {
 		n.c.w.Log("n%d ends: %v", n.id, err)
 		n.c.Stats["disk errors"]++
 		r := n.c.w.Rand("disk errors")
-		n.crashWith(r.IntN(2) == 0, true)
+		n.exitAfterError(r.IntN(2) == 0)
 		n.startAfter(upTo(r, time.Second))
 	case n.restored && errors.As(err, new(*raftloop.ForkError)):
 		n.forked(err)
@@ -683,13 +683,8 @@ func (n *raftNode) crashWith(lossless, power bool) {
 	if n.powerless {
 		lossless, n.powerless = false, false
 	}
-	n.failing = false
 	n.c.w.Log("n%d crashes, lossless %v, with power %v", n.id, lossless, power)
-	n.lostEnds = n.lostEnds || n.broker != nil && n.broker.erasedKeptLogs()
-	n.up, n.dark = false, !power
-	n.c.net.ended(n.id, power)
-	n.replica, n.broker = nil, nil
-	n.role = raft.Status{}
+	n.endProcess(power)
 	if !lossless {
 		n.c.Stats["lossy crashes"]++
 		n.lostEnds = true
@@ -704,6 +699,16 @@ func (n *raftNode) crashWith(lossless, power bool) {
 		})
 	}
 	n.disk = n.disk.Crash(n.c.w.Rand(fmt.Sprintf("disk %d", n.id)))
+}
+
+// endProcess forgets the process. The caller decides what becomes of the disk.
+func (n *raftNode) endProcess(power bool) {
+	n.failing = false
+	n.lostEnds = n.lostEnds || n.broker != nil && n.broker.erasedKeptLogs()
+	n.up, n.dark = false, !power
+	n.c.net.ended(n.id, power)
+	n.replica, n.broker = nil, nil
+	n.role = raft.Status{}
 }
 
 // stop shuts the process down gracefully: it hands over its partitions, resigns from the quorum,

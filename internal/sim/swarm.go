@@ -71,6 +71,10 @@ type RaftConfig struct {
 
 	// These are the average times between the faults in disk.go. 0 means never.
 	DiskErrorEvery, RotEvery, RestoreEvery time.Duration
+	// SyncErrorEvery is like DiskErrorEvery, but only syncs fail.
+	SyncErrorEvery time.Duration
+	// KeepsCache lets a node start again without a reboot after an error; see page_cache.go.
+	KeepsCache bool
 	// ScrubEvery is the interval of the metadata log's scrub, or 0 for never.
 	ScrubEvery time.Duration
 

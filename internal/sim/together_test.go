@@ -80,6 +80,13 @@ var hardships = []feature{
 	}, nil},
 }
 
+// upkeep is a broker's own work on its logs. Each is in one run of two.
+var upkeep = []feature{
+	{"moves", "compacted replicas moved", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Operations.MoveDirEvery = 700 * time.Millisecond }, nil},
+	{"slow cleans", "steps of cleans", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.Files.SlowCleans = true }, nil},
+	{"early epochs", "epochs written early", func(_ *rand.Rand, _ *RaftConfig, d *DataConfig) { d.WritesEpochs = true }, nil},
+}
+
 // drawHardships is for the tests that don't draw features.
 func drawHardships(w *World, c *RaftConfig, d *DataConfig) {
 	for _, f := range hardships {
@@ -95,8 +102,8 @@ var refusedPairs = []string{"compaction + tiering", "tiering + standby"}
 // TestTogether draws each feature independently of the others. Two have met if both had an effect
 // in the same run.
 func TestTogether(t *testing.T) {
-	reach := append(slices.DeleteFunc(pairsOf(mainFeatures), refused), "ranges repaired")
-	for _, f := range slices.Concat(otherFeatures, hardships) {
+	reach := append(slices.DeleteFunc(pairsOf(mainFeatures), refused), "ranges repaired", "moved replicas compacted")
+	for _, f := range slices.Concat(otherFeatures, hardships, upkeep) {
 		reach = append(reach, f.proof)
 	}
 	sweep(t, 14, together, reach...)
@@ -116,20 +123,25 @@ func pairsOf(features []feature) (pairs []string) {
 // together is brief in nine runs of ten. The tenth shows that a healed cluster stays calm.
 func together(w *World) (*RaftCluster, error) { return runTogether(w, w.Seed%10 != 0, nil) }
 
-// togetherMildly is for pinned seeds that must do without the hardships.
+// togetherPlainly is for pinned seeds that must do without the upkeep.
+func togetherPlainly(w *World) (*RaftCluster, error) {
+	return runTogether(w, w.Seed%10 != 0, namesOf(upkeep))
+}
+
+// togetherMildly is for pinned seeds that must also do without the hardships.
 func togetherMildly(w *World) (*RaftCluster, error) {
-	return runTogether(w, w.Seed%10 != 0, namesOf(hardships))
+	return runTogether(w, w.Seed%10 != 0, namesOf(hardships, upkeep))
 }
 
 // togetherInFull is for pinned seeds, which name the other features that they must do without.
 func togetherInFull(without ...string) simulation {
 	return func(w *World) (*RaftCluster, error) {
-		return runTogether(w, false, append(namesOf(hardships), without...))
+		return runTogether(w, false, append(namesOf(hardships, upkeep), without...))
 	}
 }
 
-func namesOf(features []feature) (names []string) {
-	for _, f := range features {
+func namesOf(features ...[]feature) (names []string) {
+	for _, f := range slices.Concat(features...) {
 		names = append(names, f.name)
 	}
 	return names
@@ -144,7 +156,7 @@ func runTogether(w *World, brief bool, without []string) (*RaftCluster, error) {
 	cfg.Brief = brief
 	var drawn []feature
 	var names []string
-	for i, f := range slices.Concat(mainFeatures, otherFeatures, hardships) {
+	for i, f := range slices.Concat(mainFeatures, otherFeatures, hardships, upkeep) {
 		r := w.Rand("feature " + f.name)
 		twelfths := 3
 		if i < len(mainFeatures) {
