@@ -48,6 +48,9 @@ func (m *shareMember) run(ctx context.Context) {
 			m.report(membership{})
 		default:
 			if final := pollError(kgo.FetchError{Topic: m.topic, Partition: -1, Err: err}); final != nil {
+				if resp != nil && resp.ErrorMessage != nil { // such as that the group has another type
+					final = CodeError(resp.ErrorCode, resp.ErrorMessage)
+				}
 				m.report(membership{err: final})
 				return
 			}

@@ -138,6 +138,13 @@ func TestLostOutputIsNotAccepted(t *testing.T) {
 	q.next(2, 2, 1)
 }
 
+func TestShareConsumerNamesAGroupOfAnotherType(t *testing.T) {
+	t.Parallel()
+	v := startShareNode(t)
+	v.Expect("total of 1 ", RunConsoleConsumer, "--topic", "a", "--group", "g", "--from-beginning", "--max-messages", "1")
+	v.Expect("not a share group", RunConsoleShareConsumer, "--topic", "a", "--group", "g")
+}
+
 // The markers of transactions take offsets, but neither count as records nor hold the group back.
 func TestShareConsumerPassesMarkers(t *testing.T) {
 	t.Parallel()
