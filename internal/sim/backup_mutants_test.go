@@ -23,5 +23,6 @@ func backupMutants(caughtBy mutantAdder) {
 	f("order", "B4: a merge keeps the order of a log", "maintenance/backup/archive/merge_plan.go", "return all[:first], all[last+1:]", "return all[last+1:], all[:first]")
 	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")
 	caughtBy(backUpUnreadable)("stuck", "B9: a proof is no progress", partition, "c.end > before || caughtUp", "true || caughtUp")
+	caughtBy(backUpUnreadable)("silent", "B9: a silent partition is awaited once", "maintenance/backup/capture/follow.go", "p.wasBehind && !p.stuckSince.IsZero()", "false")
 	caughtBy(backUpWithRivals)("overtaken", "B6: a run drops a state whose base has expired", "maintenance/backup/archive/writer.go", "case is.horizon > w.base:", "case false:")
 }

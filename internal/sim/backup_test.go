@@ -329,6 +329,9 @@ func (s *backupScript) run(once bool) error {
 		PackBytes: 1000 << s.rand.IntN(8), IndexSlices: 3 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
 	}
 	o.NewFormat, o.CheckEvery = s.format, s.upTo(4*time.Second)
+	if s.unreadable != nil {
+		o.Patience = 5 * time.Second // like the default, long enough for a second pass over all partitions
+	}
 	o.Parallelism = 1 + s.rand.IntN(4)
 	started := p.Now()
 	var last *restoredPoint
@@ -338,7 +341,7 @@ func (s *backupScript) run(once bool) error {
 		s.newest = point
 		s.Log("backup %s: point %s lacks %v", p.name, point.ID, point.Lacks)
 		require(!point.Began.Before(started), "B3: point %s is older than its run", point.ID)
-		calm := s.ending && p.ctx.Err() == nil
+		calm := s.ending && p.ctx.Err() == nil && s.unreadable == nil
 		require(!calm || !point.Has(backup.Behind), "B7: the last point lacks %v", point.Lacks)
 		s.readNew()
 		if last != nil && s.points[point.ID] != nil {

@@ -38,6 +38,7 @@ func backUpUnreadable(w *World) (*RaftCluster, error) {
 	s.storeFails, s.crashes, s.brokersFail = false, false, false
 	return s.east.c, s.play(func() {
 		s.startSource()
+		s.ending = true // nothing else may keep a partition behind
 		end := func() kafka.Offset { return s.east.awaitLeader(output, 0).HighWatermark() }
 		grow := func() {
 			from := end()
@@ -59,13 +60,14 @@ func backUpUnreadable(w *World) (*RaftCluster, error) {
 
 // requireBehindAfterRun completes one point, and compares the partitions that it names as behind.
 func (s *backupScript) requireBehindAfterRun(want ...string) {
+	const longestRun = 25 * time.Second // the others' copies, and one wait for a leader that sends nothing
 	done, began := false, s.Now
 	s.begin(func() {
 		must(s.run(true))
 		done = true
 	})
 	for ; !done; s.sleep(100 * time.Millisecond) {
-		require(s.Now.Sub(began) < 40*time.Second, "B9: one unreadable batch keeps the run from completing a point")
+		require(s.Now.Sub(began) < longestRun, "B9: one unreadable batch holds up the point")
 	}
 	var got []string
 	for _, lack := range s.newest.Lacks {

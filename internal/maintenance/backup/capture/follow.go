@@ -101,16 +101,16 @@ func (r *runner) giveUpHopeless(some []*partition) {
 	now := r.rt.Now()
 	for _, p := range some {
 		if p.isHopeless(now, r.o.Patience) {
-			p.giveUpReading(p.problem)
+			p.giveUpReading(now, p.problem)
 		}
 	}
 }
 
 func (p *partition) giveUp(why string) { p.behind, p.wasBehind = why, true }
 
-func (p *partition) giveUpReading(why string) {
+func (p *partition) giveUpReading(now time.Time, why string) {
 	p.giveUp(why)
-	p.unread = true
+	p.unread, p.stuckSince = true, cmp.Or(p.stuckSince, now)
 }
 
 // reach copies until each partition has its goal, or is given up.
@@ -167,12 +167,12 @@ func (r *runner) giveUpStalled(awaited []*partition, s *stall) {
 			p.turns = 0
 		}
 	}
-	if r.rt.Now().Sub(s.since) < 2*r.o.Patience {
-		return
-	}
+	now := r.rt.Now()
 	for _, p := range awaited {
-		if p.turns > turns && !p.has(s.goals[p]) {
-			p.giveUpReading(cmp.Or(p.problem, "the leader sends no records"))
+		stillStuck := p.wasBehind && !p.stuckSince.IsZero()
+		waited := stillStuck || now.Sub(s.since) >= 2*r.o.Patience
+		if waited && p.turns > turns && !p.has(s.goals[p]) {
+			p.giveUpReading(now, cmp.Or(p.problem, "the leader sends no records"))
 		}
 	}
 }
