@@ -147,7 +147,7 @@ undelete: ## deletes and restores topics: the simulator, its mutants, and 50 top
 	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
 tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS, MinIO, and the history test with a failing S3; needs micromamba
-	$(long) ./internal/sim -run 'TestTiered$$|TestTieredLoss$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./internal/sim -run 'TestTiered$$|TestTieredLoss$$|TestTieredEnding$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./internal/sim -run TestTieredRecovery -first $(SEED) -seeds 500
 	$(long) ./test/tiered
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3

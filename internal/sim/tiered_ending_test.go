@@ -23,14 +23,24 @@ func TestTieredEndingWaits(t *testing.T) {
 	for _, script := range []func(*tiering){
 		(*tiering).endAfterLosingFullCopy, (*tiering).endWithReplicaDown, (*tiering).endByMovingReplica, (*tiering).endByDeletingRecords,
 		(*tiering).endWithLostObject, (*tiering).endWithoutAnyCopy, (*tiering).endUnderKafka, (*tiering).endAfterResumedUploads,
+		(*tiering).endWithUnheardReplica,
 	} {
 		sweep(t, 2, tieredEnding(script))
 	}
 }
 
-// stopUploads lets a follower skip records that its leader has, and takes steps 1 and 2 of the
-// guide. From then on, no record may be given up.
+// stopUploads takes steps 1 and 2 of the guide. From then on, no record may be given up.
 func (m *tiering) stopUploads() (full, short *raftNode) {
+	full, short = m.skipRecords()
+	m.set("remote.log.copy.disable", true)
+	m.sleep(3 * time.Second)
+	require(!full.tiered().Log().Tier().HasRemoteOnly(), "the leader lacks records")
+	m.keepsAll = true
+	return full, short
+}
+
+// skipRecords lets at least one follower skip records that its leader has.
+func (m *tiering) skipRecords() (full, short *raftNode) {
 	m.deleteRecords(m.leader(), m.leader().tiered().HighWatermark())
 	m.set("local.retention.bytes", -1)
 	m.sleep(time.Second)
@@ -51,10 +61,6 @@ func (m *tiering) stopUploads() (full, short *raftNode) {
 		}
 	}
 	require(short.tiered().Log().Tier().HasRemoteOnly(), "n%d has skipped nothing", short.id)
-	m.set("remote.log.copy.disable", true)
-	m.sleep(3 * time.Second)
-	require(!full.tiered().Log().Tier().HasRemoteOnly(), "the leader lacks records")
-	m.keepsAll = true
 	return full, short
 }
 
@@ -200,6 +206,19 @@ func (m *tiering) switchOffWithout(n *raftNode) {
 
 func (m *tiering) endWithReplicaDown() {
 	full, _ := m.stopUploads()
+	m.switchOffWithout(full)
+	m.requireEnded()
+}
+
+// endWithUnheardReplica goes straight to step 3, while the only disk with all records is down.
+func (m *tiering) endWithUnheardReplica() {
+	full, _ := m.skipRecords()
+	for _, n := range m.brokers {
+		if n != full {
+			m.refill(n)
+		}
+	}
+	m.keepsAll = true
 	m.switchOffWithout(full)
 	m.requireEnded()
 }

@@ -79,6 +79,8 @@ func tieredMutants(caughtBy mutantAdder) {
 
 	f = caughtBy(tieredEnding((*tiering).endWithReplicaDown))
 	f("awaited", "the objects wait for every replica", sweep, "!s.awaitsReplicasLocked(image, p)", "true")
+
+	f = caughtBy(tieredEnding((*tiering).endWithUnheardReplica))
 	f("silent", "the log start waits for every replica", ending, "case allReported && rs.lowest", "case rs.lowest")
 
 	f = caughtBy(tieredEnding((*tiering).endAfterLosingFullCopy))
