@@ -1,7 +1,3 @@
-//go:build !race
-
-// The race detector makes these tests slow, and they have no concurrency.
-
 package record_test
 
 import (

@@ -15,9 +15,6 @@ import (
 
 // A record that doesn't fit into memory is found by its time, and compacted like any other.
 func TestCleanHugeRecord(t *testing.T) {
-	if underRace {
-		t.Skip("too slow")
-	}
 	recordtest.SmallMemory(t)
 	for _, p := range recordtest.Packings {
 		t.Run(p.String(), func(t *testing.T) {

@@ -16,6 +16,9 @@ const Huge = 48 << 20
 
 // SmallMemory gives the process the limits of a small node until the test ends.
 func SmallMemory(t testing.TB) {
+	if underRace {
+		t.Skip("the race detector makes huge records slow, and adds allocations")
+	}
 	before := codec.CurrentLimits()
 	codec.SetLimits(codec.Limits{Window: 16 << 20, Held: 4 << 20, Turns: 2})
 	t.Cleanup(func() { codec.SetLimits(before) })
