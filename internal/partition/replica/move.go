@@ -236,8 +236,8 @@ func (r *Replica) moveFailed(m *move, from *storage.Log, err error) MoveState {
 //
 //   - If the disk with the copy failed, the replica remains where it is. The same goes for a disk
 //     without free space, where the copy would take space from others.
-//   - If the current log has a corrupt batch, the move is cancelled. It would keep the replica
-//     from handing its leadership over, which a repair may need.
+//   - If the current log has a corrupt batch or lacks a file, the move is cancelled. It would keep
+//     the replica from handing its leadership over, which a repair may need.
 //   - If the current log can't be read, the replica goes offline, as after any other failed read.
 func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) MoveState {
 	s := r.set
@@ -254,7 +254,7 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 	case errors.Is(err, storage.ErrFull):
 		s.opts.Note("move to another log directory was cancelled, because that directory lacks room", r.partition, fmt.Errorf("free space in %s, and ask again", m.dir.Name))
 		s.cancelMove(r)
-	case errors.As(err, &bad):
+	case errors.As(err, &bad) || logfile.IsNotExist(err):
 		s.opts.Note("move to another log directory was cancelled, because the log is corrupt", r.partition,
 			fmt.Errorf("%w. When that is repaired, execute the reassignment again", err))
 		from.Health().SuspectFile(err)

@@ -35,7 +35,7 @@ func TestCopyDropsDeletedSegments(t *testing.T) {
 // TestMoveMeetsDamage checks that a move gives way to the repair. While it lasts, the replica is
 // neither compacted nor hands its leadership over.
 func TestMoveMeetsDamage(t *testing.T) {
-	f := func(damage func(m *mover, segment string)) {
+	f := func(damage func(m *mover, segment string), fateOfCopy string) {
 		t.Helper()
 		m := newMover(t)
 		m.must(errors.Join(m.open(), m.writes(30)))
@@ -47,16 +47,22 @@ func TestMoveMeetsDamage(t *testing.T) {
 		if r.movesTo() != nil || r.Log().Moving() || r.role.Load().offline != nil || !r.moveMetDamage {
 			t.Errorf("moves to %v, compaction paused %v, offline %v; notes %q", r.movesTo(), r.Log().Moving(), r.role.Load().offline, m.notes)
 		}
-		if want := []string{"/a/t-0", "/b/t-0-delete"}; !slices.Equal(m.names(), want) {
+		if want := []string{"/a/t-0", "/b/t-0-" + fateOfCopy}; !slices.Equal(m.names(), want) {
 			t.Errorf("directories %q, want %q", m.names(), want)
 		}
 	}
-	f(func(m *mover, segment string) { m.must(m.fsys.FlipBit(segment, 8*450)) })
+	f(func(m *mover, segment string) { m.must(m.fsys.FlipBit(segment, 8*450)) }, "delete")
 	f(func(m *mover, segment string) {
 		file, err := m.fsys.Open(segment, vfs.ReadWrite)
 		m.must(err)
 		m.must(errors.Join(file.Truncate(450), file.Close()))
-	})
+	}, "delete")
+	f(func(m *mover, segment string) { // only the comparison at the end notices that
+		for m.replica(0).move.log.EndOffset() < 28 {
+			m.step()
+		}
+		m.must(m.fsys.Remove(segment))
+	}, "stray")
 }
 
 // TestWaitingCopyGoesWithItsReplica deletes a topic while a move waits, as it does for a replica
