@@ -75,6 +75,9 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	case to != nil:
 		s.cancelMove(r)
 	}
+	r.mu.Lock()
+	r.moveMetDamage = false
+	r.mu.Unlock()
 	if r.Log().Dir() == d.Dir {
 		return nil
 	}

@@ -69,7 +69,6 @@ func (s *Set) IntendedDir(p kafka.TopicPartition) string {
 func (r *Replica) beginMove(future *storage.Log, to *Dir) {
 	r.mu.Lock()
 	r.move = &move{log: future, copy: logmove.NewCopy(future), dir: to}
-	r.moveMetDamage = false
 	r.moveTarget.Store(to)
 	r.Log().SetMoving(true)
 	r.mu.Unlock()

@@ -47,6 +47,10 @@ func TestMoveMeetsDamage(t *testing.T) {
 		if r.movesTo() != nil || r.Log().Moving() || r.role.Load().offline != nil || !r.moveMetDamage {
 			t.Errorf("moves to %v, compaction paused %v, offline %v; notes %q", r.movesTo(), r.Log().Moving(), r.role.Load().offline, m.notes)
 		}
+		m.must(m.set.AlterDir(t0, r.Partition(), "/a"))
+		if r.moveMetDamage {
+			t.Error("the move counts as failed although it was taken back")
+		}
 		if want := []string{"/a/t-0", "/b/t-0-" + fateOfCopy}; !slices.Equal(m.names(), want) {
 			t.Errorf("directories %q, want %q", m.names(), want)
 		}

@@ -60,7 +60,8 @@ type Replica struct {
 	deletions ackQueue
 	// move is set while the replica is being moved to another log directory.
 	move *move
-	// moveMetDamage is set if the last move was cancelled because the log is corrupt.
+	// moveMetDamage is set if the last move was cancelled because the log is corrupt. The
+	// next request for a directory clears it.
 	moveMetDamage bool
 	// cancelled are earlier moves whose copies still exist. Changing it also needs Set.changing.
 	cancelled []*cancelledMove
