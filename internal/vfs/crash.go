@@ -33,7 +33,7 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	c.keepData = [...]float64{0, 1, 0.5, 0.9, -1}[rng.IntN(5)]
 	m.crashed = true
 	out := NewMem()
-	out.capacity, out.now = m.capacity, m.now
+	out.capacity, out.now, out.boots = m.capacity, m.now, m.boots+1
 	out.root = c.dir(m.root)
 	out.used = out.root.size()
 	return out
@@ -47,7 +47,7 @@ func (m *Mem) Restart() *Mem {
 	defer m.mu.Unlock()
 	m.crashed = true
 	out := NewMem()
-	out.root, out.capacity, out.used, out.now = m.root, m.capacity, m.used, m.now
+	out.root, out.capacity, out.used, out.now, out.boots = m.root, m.capacity, m.used, m.now, m.boots
 	return out
 }
 

@@ -33,6 +33,7 @@ type Mem struct {
 	used     int64
 	locks    map[*node]bool
 	crashed  bool
+	boots    int              // the number of crashes that have led to this Mem
 	now      func() time.Time // may be nil
 }
 
@@ -632,6 +633,8 @@ func (s *memSyncer) SyncAll() error {
 	s.dir.syncAll(err == nil)
 	return err
 }
+
+func (s *memSyncer) BootID() string { return fmt.Sprintf("%08d\n", s.m.boots) }
 
 func (s *memSyncer) Close() error {
 	s.m.mu.Lock()

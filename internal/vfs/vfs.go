@@ -93,6 +93,9 @@ type Syncer interface {
 	// or not, and all names. After an error that wraps errors.ErrUnsupported, nothing may be
 	// durable. Any other error is as serious as an error of File.Sync.
 	SyncAll() error
+	// BootID returns a text that changes when the machine reboots, or "" if that is unknown. Only
+	// local disks have a Syncer, so no other machine caches the directory's files.
+	BootID() string
 	Close() error
 }
 

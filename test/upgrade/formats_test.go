@@ -169,6 +169,7 @@ func names() map[string]string {
 		"incomplete directory": extension.IncompleteDir(300).String(),
 		"files": words(logfile.SegmentListFile, logfile.KeptFile, logfile.TieredFile, logfile.LostEpochsFile, logfile.CopyDir, logfile.AsideSuffix,
 			storage.DivergedSuffix, storage.ScrubFile, disk.ReserveFile, disk.ProbeFile),
+		"boot file": storage.BootFile,
 		"marks of missing records": words(storage.IsMissingMark("00000000000000000005.missing-end.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-segment.deleted")),
 		"names since 0.5.0": words(pair.Restoring, pair.Cut, standby.AskLogs, hints.NoteKey, extension.HintsFeature, extension.ConsoleClient,

@@ -64,7 +64,7 @@ func (d *logDir) read() error {
 			d.state.Files++
 		}
 		switch name {
-		case logfile.LockFile, disk.ReserveFile:
+		case logfile.LockFile, disk.ReserveFile, storage.BootFile:
 		case logfile.MetaFile:
 			d.missing = false
 			d.readMeta()

@@ -60,6 +60,7 @@ type Dir struct {
 	saving sync.Mutex
 
 	missing MissingLogs
+	boot    bootNote
 
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
 	logs map[kafka.TopicPartition]*Log
@@ -149,6 +150,7 @@ func (d *Dir) readSmallFiles() error {
 	_, err = d.o.FS.Stat(d.path + "/" + logfile.MetaFile)
 	d.formatted = err == nil
 	d.dirty = !d.clean
+	d.readBoot()
 	return nil
 }
 
@@ -195,8 +197,8 @@ func (d *Dir) Begin() error {
 	d.mu.Lock()
 	d.begun = true
 	d.mu.Unlock()
-	if !d.clean {
-		return nil
+	if err := d.noteBoot(); err != nil || !d.clean {
+		return err
 	}
 	err := d.o.FS.Remove(d.path + "/" + logfile.CleanShutdownFile)
 	if err == nil || logfile.IsNotExist(err) {
@@ -522,6 +524,9 @@ func (d *Dir) unregisterLocked(l *Log) {
 // below it was synced and may be committed, so only a tear may truncate it (torn.go). The owner
 // closes the log and calls WriteRecoveryPoints to save the recovery point.
 func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recoveryPoint, logStart kafka.Offset, now time.Time) (*Log, Recovery, error) {
+	if err := d.noteBoot(); err != nil {
+		return nil, Recovery{}, err
+	}
 	path := d.path + "/" + p.String()
 	l := d.newLog(p, path, c)
 	l.listed.Store(true) // it is never compacted, so it needs no line; see neverCleaned
@@ -865,6 +870,9 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 			break
 		}
 		errs = append(errs, d.checkpoints.write(kind))
+	}
+	if errors.Join(errs...) == nil {
+		errs = append(errs, d.forgetBoot())
 	}
 	if errors.Join(errs...) == nil && d.Corruption() == nil {
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {

@@ -72,7 +72,8 @@ func TestEveryCallFails(t *testing.T) {
 			}
 			// The list of segments can wait for space, so the next append is the first to fail. Its
 			// error goes to producers, and names no file.
-			optional := strings.Contains(hit, logfile.SegmentListFile) || strings.Contains(hit, logfile.BorderFile) || strings.Contains(hit, logfile.ResumeFile)
+			optional := strings.Contains(hit, logfile.SegmentListFile) || strings.Contains(hit, logfile.BorderFile) || strings.Contains(hit, logfile.ResumeFile) ||
+				strings.Contains(hit, BootFile)
 			refused := c.err == syscall.ENOSPC && optional && errors.Is(err, ErrFull)
 			// The check before a truncation takes a sector that it can't read for damage.
 			_, damaged := errors.AsType[*logfile.CorruptError](err)

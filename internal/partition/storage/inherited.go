@@ -7,8 +7,8 @@ package storage
 // (USENIX ATC 2020).
 //
 // A process can't know whether its predecessor has seen such an error. That may have been Kafka, or
-// it may have been killed during the sync. So everything that recovery finds above the recovery
-// point counts as synced only after it has been written again:
+// it may have been killed during the sync. So unless the machine has rebooted (boot.go), all that
+// recovery finds above the recovery point counts as synced only after it has been written again:
 //
 //   - the batches, and the indexes of their segments;
 //   - the producer snapshots;
@@ -54,6 +54,9 @@ const writeAgainStep = 4 << 20
 // inheritTail notes that recovery has read a segment up to its size, and that the batches from a
 // position on aren't known to be synced.
 func (l *opening) inheritTail(s *segment.Segment, from int64) {
+	if l.dir.boot.rebooted() {
+		return
+	}
 	readBefore := func(t inheritedTail) bool { return t.segment == s }
 	l.inherited.tails = append(slices.DeleteFunc(l.inherited.tails, readBefore), inheritedTail{s, from, s.Size()})
 }
@@ -63,6 +66,9 @@ func (l *opening) inheritSmallFiles() {
 	// Snapshots below the recovery point were synced before it advanced past them.
 	i, _ := slices.BinarySearch(l.snapshots.offsets, l.recoveryPoint)
 	l.snapshots.unsynced = slices.Clone(l.snapshots.offsets[i:])
+	if l.dir.boot.rebooted() {
+		return
+	}
 	l.inherited.snapshots = slices.Clone(l.snapshots.unsynced)
 	if neverFlushed := l.recoveryPoint <= l.segments[0].Base; neverFlushed {
 		l.newDir.Store(true)
@@ -82,17 +88,19 @@ func (w *inheritedWrites) truncated(s *segment.Segment) {
 func (w *inheritedWrites) done() bool { return len(w.tails) == 0 && len(w.snapshots) == 0 }
 
 // WriteAgain writes the next few megabytes of what recovery has found above the recovery point to
-// the same place. It reports whether there is more. It doesn't sync.
+// the same place. It reports whether there is more. It doesn't sync. On a file system that copies
+// on write, it may lack space. That error isn't final.
 func (l *Log) WriteAgain() (more bool, _ error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if l.inherited.done() || l.isClosed() || l.Err() != nil {
 		return false, nil
 	}
-	if err := l.writeNextAgain(writeAgainStep); err != nil {
+	err := l.writeNextAgain(writeAgainStep)
+	if err != nil && !vfs.NoSpace(err) {
 		return false, l.fail(err)
 	}
-	return !l.inherited.done(), nil
+	return !l.inherited.done(), err
 }
 
 // writeAllAgain must precede each sync that moves the recovery point. The caller holds flushing.
@@ -125,11 +133,11 @@ func (l *Log) writeNextAgain(limit int64) error {
 	var err error
 	if t.from < t.to {
 		t.from, err = t.segment.WriteBatchesAgain(t.from, t.to, limit)
-	} else {
-		err = t.segment.WriteIndexesAgain()
+	} else if err = t.segment.WriteIndexesAgain(); err == nil {
 		w.tails = w.tails[1:]
 	}
 	if err != nil {
+		l.Health().SuspectFile(err) // the repair then takes even an idle replica out of service
 		return fmt.Errorf("write the records of %v again that were not synced before the start: %w", l.partition, err)
 	}
 	return nil

@@ -99,3 +99,56 @@ func TestCacheDroppedBeforeWriteAgain(t *testing.T) {
 		t.Errorf("the log ends at %d, want %d; damage %v", w.log.EndOffset(), synced, w.log.Damage())
 	}
 }
+
+// TestWriteAgainFindsLostPage is like the last test, for an idle log. The repair must hear of it.
+func TestWriteAgainFindsLostPage(t *testing.T) {
+	w := afterFailedSync(t, 1, 3, 2)
+	w.fsys.DropCache()
+	if _, err := w.log.WriteAgain(); !errors.Is(err, ErrFailed) || len(w.dir.repairQueue.suspects(w.log)) == 0 {
+		t.Errorf("the error is %v, and the suspects are %v", err, w.dir.repairQueue.suspects(w.log))
+	}
+}
+
+// TestWriteAgainWithoutSpace has a file system that needs space for an overwrite.
+func TestWriteAgainWithoutSpace(t *testing.T) {
+	w := afterFailedSync(t, 1, 3, 2)
+	w.fsys.SetFault(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if more, err := w.log.WriteAgain(); !more || !vfs.NoSpace(err) || w.log.Err() != nil {
+		t.Fatalf("more %v, error %v, log %v", more, err, w.log.Err())
+	}
+	w.fsys.SetFault(nil)
+	must(t, w.log.Flush(w.end()))
+	if lost := w.fsys.DropCache(); lost != nil {
+		t.Errorf("the disk lacks parts of %q", lost)
+	}
+}
+
+// TestRebootNeedsNoWriteAgain checks which starts overwrite the records above the checkpoint. They
+// may have been acknowledged, so a start after a reboot must leave them alone.
+func TestRebootNeedsNoWriteAgain(t *testing.T) {
+	w := newWorld(t, 1, smallSegments())
+	must(t, w.open())
+	f := func(what string, end func(), want bool) {
+		t.Helper()
+		must(t, w.append(), w.log.Flush(w.end()))
+		end()
+		must(t, w.open())
+		if again := !w.log.inherited.done(); again != want {
+			t.Errorf("after %s, records are written again: %v", what, again)
+		}
+	}
+	reboot, kill := func() { w.fsys = w.fsys.Crash(w.rng) }, func() { w.fsys = w.fsys.Restart() }
+	f("a kill", kill, true)
+	f("a reboot", reboot, false)
+	f("a reboot and a kill", kill, true)
+	f("a stop, a reboot and another program's crash", func() {
+		must(t, w.dir.Close(1))
+		reboot()
+		must(t, w.fsys.Remove("data/d/"+logfile.CleanShutdownFile))
+	}, true)
+}

@@ -1,13 +1,14 @@
 package storageloop
 
 // This file has the work that no client waits for, but that may come for all logs at once. It does
-// one log at a time, and leaves the disk to others for at least half of the time.
+// one log at a time, and leaves the disk to others for half of the time.
 
-import "time"
+import (
+	"time"
 
-// epochPause is the least time between two writes of leader epochs. Each needs two syncs, so they
-// take a small part of a volume with 3,000 operations per second.
-const epochPause = 4 * time.Millisecond
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
+)
 
 // writeEpochs is the goroutine that writes leader-epoch-checkpoint after an epoch has begun. It
 // lets a tick pass first, so that it doesn't compete with the change of leaders.
@@ -17,38 +18,48 @@ func (d *dirLoop) writeEpochs() {
 		if len(logs) > 0 && !d.pause(tick) {
 			return
 		}
-		for _, log := range logs {
-			began := time.Now()
+		d.unhurried(logs, func(log *storage.Log) (more bool) {
 			if err := log.WriteEpochs(); err != nil {
 				d.o.Log.Error("could not write the leader epochs", "partition", log.Partition(), "error", err)
 			}
-			if !d.pause(max(time.Since(began), epochPause)) {
-				return
-			}
-		}
+			return false
+		})
 	}
 }
 
-// writeAgainBurst is how long writeAgain works between two pauses. Most logs take microseconds,
-// which is too short for a pause of their own.
-const writeAgainBurst = 10 * time.Millisecond
-
 // writeAgain is the goroutine that writes what recovery has found above the recovery points once
-// more, right after the start; see storage/inherited.go.
+// more, right after the start; see storage/inherited.go. On some file systems that needs space.
 func (d *dirLoop) writeAgain() {
+	d.unhurried(d.dir.LogsAndFutures(), func(log *storage.Log) (more bool) {
+		if d.dir.Space().Full() {
+			return d.pause(tick)
+		}
+		more, err := log.WriteAgain()
+		if vfs.NoSpace(err) {
+			return d.pause(tick)
+		}
+		if err != nil {
+			d.o.Log.Error("could not sync log", "partition", log.Partition(), "error", err)
+		}
+		return more
+	})
+}
+
+// burst is how long unhurried works between two pauses. Most steps take microseconds, which is too
+// short for a pause of their own.
+const burst = 10 * time.Millisecond
+
+// unhurried calls step for each log until it reports that there is no more to do. After each burst,
+// it pauses for as long as that has taken, but at most for a tick.
+func (d *dirLoop) unhurried(logs []*storage.Log, step func(*storage.Log) (more bool)) {
 	began := time.Now()
-	for _, log := range d.dir.LogsAndFutures() {
-		for more := true; more; {
-			var err error
-			if more, err = log.WriteAgain(); err != nil {
-				d.o.Log.Error("could not sync log", "partition", log.Partition(), "error", err)
-			}
-			if worked := time.Since(began); worked >= writeAgainBurst {
-				if !d.pause(worked) {
-					return
-				}
-				began = time.Now()
-			}
+	for len(logs) > 0 && !d.stopping() && d.dir.Err() == nil {
+		if !step(logs[0]) {
+			logs = logs[1:]
+		}
+		if worked := time.Since(began); worked >= burst {
+			d.pause(min(worked, tick))
+			began = time.Now()
 		}
 	}
 }

@@ -79,6 +79,12 @@ func (s *syncer) SyncAll() error {
 	return &fs.PathError{Op: "syncfs", Path: s.path, Err: err}
 }
 
+// BootID returns the kernel's id of this boot.
+func (s *syncer) BootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // a sandbox may hide it
+	return string(id)
+}
+
 // backlogKB is how much unwritten data a quick SyncAll may meet: some tens of milliseconds for an
 // SSD.
 const backlogKB = 16 << 10
