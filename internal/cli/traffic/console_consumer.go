@@ -359,7 +359,6 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 	c.Env.Stoppable()
 	count := 0
 	err = c.process(k, o, &count)
-	c.Env.Flush()
 	k.Close()
 	return c.finish(count, err)
 }
@@ -376,40 +375,62 @@ func (c *consoleConsumer) finish(count int, err error) error {
 	return err
 }
 
-// process prints records until it reaches the limit, no record arrives in time, or reading fails.
-// It returns an error only if a record can't be printed.
+// process prints records until it reaches the limit, no record arrives in time, or reading or
+// writing fails. It returns an error only if a record can't be formatted.
 func (c *consoleConsumer) process(k *client.Consumer, o *consoleOptions, count *int) error {
 	most, err := c.limit()
-	if err != nil {
-		return err
-	}
-	for *count < most || most == -1 {
-		for len(k.Ready) > 0 && k.Control(k.Ready[0]) { // Receive would wait after the last marker
-			k.Ready = k.Ready[1:]
-		}
+	for err == nil && (*count < most || most == -1) {
 		if len(k.Ready) == 0 {
-			c.Env.Flush()
-		}
-		r, err := k.Receive(c.Env.Context, o.timeout)
-		if err != nil {
-			c.logEnd(err)
-			return nil
-		}
-		*count++
-		if err := o.format(c.Env.Stdout, r); err != nil {
-			var j *client.JavaError
-			if !errors.As(err, &j) {
-				c.Env.Errorf(outputFailed)
+			if end := k.Poll(c.Env.Context, o.timeout); end != nil {
+				c.logEnd(end)
 				return nil
 			}
-			if !c.Has(c.skip) {
-				return err
-			}
-			c.logSkip(err)
 		}
+		err = c.printReady(k, o.format, count, most)
+	}
+	if errors.Is(err, tool.ErrOutput) {
+		c.Env.Errorf(outputFailed)
+		return nil
+	}
+	return err
+}
+
+// recordsPerFlush is the default of max.poll.records. With a slow reader of the output, the
+// committed offset lags by no more than in Kafka's tool.
+const recordsPerFlush = 500
+
+// printReady prints some of the records that have arrived, until count reaches most. It marks them
+// for the next commit only when they have left the process. Markers wait with them, because a
+// commit covers all earlier offsets.
+func (c *consoleConsumer) printReady(k *client.Consumer, format formatter, count *int, most int) (failed error) {
+	done := 0
+	for ; done < min(len(k.Ready), recordsPerFlush) && *count != most; done++ {
+		r := k.Ready[done]
+		if r.Attrs.IsControl() {
+			continue
+		}
+		*count++
+		err := format(c.Env.Stdout, r)
+		if err == nil {
+			continue
+		}
+		if _, ofRecord := errors.AsType[*client.JavaError](err); !ofRecord {
+			return tool.ErrOutput
+		}
+		if !c.Has(c.skip) {
+			failed = err
+			break
+		}
+		c.logSkip(err)
+	}
+	if c.Env.FlushOutput() != nil {
+		return tool.ErrOutput
+	}
+	for _, r := range k.Ready[:done] {
 		k.Done(r)
 	}
-	return nil
+	k.Ready = k.Ready[done:]
+	return failed
 }
 
 const outputFailed = "Unable to write to standard out, closing consumer."

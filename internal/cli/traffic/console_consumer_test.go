@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
@@ -98,4 +100,49 @@ func TestPrintsBeforeMarker(t *testing.T) {
 	if ctx.Err() != context.Canceled {
 		t.Error("nothing was printed until the consumer ended")
 	}
+}
+
+// The group's next consumer begins with the first record that hasn't left the process.
+func TestCommitsOnlyWhatWasWritten(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
+	v.Create("a")
+	// The markers have the offsets 3 and 1004.
+	for _, n := range []string{"3", "1000"} {
+		v.Expect("", RunProducerPerf, "--topic", "a", "--num-records", n, "--record-size", "5", "--throughput", "-1", "--transactional-id", "t", "--transaction-duration-ms", "600000")
+	}
+	f := func(group string, most int, output func(io.Writer) io.Writer, wantNext int) {
+		t.Helper()
+		args := []string{"--topic", "a", "--from-beginning", "--group", group, "--formatter-property", "print.offset=true", "--max-messages"}
+		_, out := v.Run(t.Context(), func(e *tool.Env) int {
+			e.Stdout = output(e.Stdout)
+			return RunConsoleConsumer(e)
+		}, nil, append(args, fmt.Sprint(most))...)
+		if failed := strings.Contains(out, outputFailed); failed != (wantNext < most) {
+			t.Errorf("%s: reported a failed output: %t", group, failed)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+		defer cancel()
+		if _, out := v.Run(ctx, RunConsoleConsumer, nil, append(args, "1")...); !strings.Contains(out, fmt.Sprintf("Offset:%d\t", wantNext)) {
+			t.Errorf("%s: want offset %d next, got\n%s", group, wantNext, out)
+		}
+	}
+	full := func(w io.Writer) io.Writer { return fullDisk{w} }
+	buffered := func(room int) func(io.Writer) io.Writer {
+		return func(io.Writer) io.Writer {
+			return bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
+				room -= bytes.Count(p, []byte("\n"))
+				if room < 0 {
+					return 0, syscall.EPIPE
+				}
+				return len(p), nil
+			}), 64)
+		}
+	}
+	f("limit", 2, buffered(2), 2)
+	f("limit-after-marker", 5, buffered(5), 6)
+	f("full", 2, full, 0)
+	f("full-with-marker", 5, full, 0)
+	f("closed", 900, buffered(1), 0)
+	f("closed-later", 900, buffered(700), recordsPerFlush)
 }
