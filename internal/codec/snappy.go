@@ -3,6 +3,7 @@ package codec
 import (
 	"encoding/binary"
 	"io"
+	"math"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -31,6 +32,27 @@ func snappyChunks(dst, src []byte) []byte {
 		binary.BigEndian.PutUint32(dst[at:], uint32(len(block)))
 	}
 	return dst
+}
+
+// SnappySize returns the size of the output that the blocks in src claim, without decoding them. ok
+// is false unless src is one block, or one header with whole chunks.
+func SnappySize(src []byte) (size int, ok bool) {
+	if len(src) < xerialHeaderSize || string(src[:len(xerialMagic)]) != xerialMagic {
+		size, err := s2.DecodedLen(src)
+		return size, err == nil
+	}
+	for src = src[xerialHeaderSize:]; len(src) >= 4; {
+		end := 4 + int64(binary.BigEndian.Uint32(src))
+		if end > int64(len(src)) {
+			return 0, false
+		}
+		n, err := s2.DecodedLen(src[4:end])
+		if err != nil || n > math.MaxInt32-size {
+			return 0, false
+		}
+		size, src = size+n, src[end:]
+	}
+	return size, len(src) == 0
 }
 
 func (r *Reader) moreSnappy(dst []byte) ([]byte, error) {

@@ -20,20 +20,38 @@ var decompressor kgo.Decompressor = withinMemory{}
 
 var scratchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
+var unlimited = kgo.DefaultDecompressor()
+
 // Decompress implements kgo.Decompressor.
 func (withinMemory) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
-	const usual = 4 << 20
 	if c == kgo.CodecNone {
 		return src, nil
 	}
-	scratch, limit := scratchBuffers.Get().(*[]byte), record.MaxHeld()
-	defer scratchBuffers.Put(scratch)
-	out, err := codec.Decompress((*scratch)[:0], codec.Type(c), src, limit)
+	limit := record.MaxHeld()
+	out, err := decompress(src, c, limit)
 	switch {
 	case errors.Is(err, codec.ErrWindow):
 		return nil, record.TooLargeForMemory{What: "the window of a compressed batch", Limit: codec.CurrentLimits().Window}
 	case errors.Is(err, codec.ErrTooLarge), err == nil && weighsMore(out, limit):
 		return nil, record.TooLargeForMemory{What: "a decompressed batch", Limit: limit}
+	}
+	return out, err
+}
+
+// decompress returns new memory, because franz-go's records point into it.
+func decompress(src []byte, c kgo.CompressionCodecType, limit int) ([]byte, error) {
+	const usual = 4 << 20
+	if c == kgo.CodecSnappy {
+		// Snappy names its size in advance. That saves the copy below, and franz-go also omits the
+		// second pass with which a broker checks a producer's blocks.
+		if size, ok := codec.SnappySize(src); ok && size <= limit {
+			return unlimited.Decompress(src, c)
+		}
+	}
+	scratch := scratchBuffers.Get().(*[]byte)
+	defer scratchBuffers.Put(scratch)
+	out, err := codec.Decompress((*scratch)[:0], codec.Type(c), src, limit)
+	switch {
 	case err != nil:
 		return nil, err
 	case cap(out) > usual:
