@@ -160,7 +160,7 @@ type Reader struct {
 	lz4     lz4Frame
 	gzip    *gzipReader
 	snappy  *largeSnappy
-	zstd    *zstdReader
+	zstd    zstdReader
 	turn    *gate // see Reserve
 }
 
@@ -218,9 +218,7 @@ func (r *Reader) Close() {
 	if r.gzip != nil {
 		r.gzip.release()
 	}
-	if r.zstd != nil {
-		r.zstd.release()
-	}
+	r.zstd.release()
 	r.endTurn()
 	*r = Reader{}
 	readers.Put(r)

@@ -120,7 +120,17 @@ func (r *Reader) moreLZ4(dst []byte) ([]byte, error) {
 	// The size of the output is limited by both the frame's header and the length of the compressed
 	// block.
 	most := min(r.lz4.blockMax, lz4MaxRatio*size)
-	r.Reserve(most)
+	// Go's clients announce blocks of 4 MiB for any batch, so try without a turn first.
+	dst, err := lz4Block(dst, block, min(most, freeBytes))
+	if err != nil && most > freeBytes {
+		r.Reserve(most)
+		return lz4Block(dst, block, most)
+	}
+	return dst, err
+}
+
+// lz4Block appends the output of a block, which may have that many bytes.
+func lz4Block(dst, block []byte, most int) ([]byte, error) {
 	dst = grow(dst, most)
 	n, err := lz4.UncompressBlock(block, dst[len(dst):len(dst)+most])
 	if err != nil {

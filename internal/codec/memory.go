@@ -10,14 +10,17 @@ import (
 // A few compressed bytes decide how much memory their reader needs: for a window, a block or a
 // record. So all Readers of a process share these rules:
 //
-//  1. Up to freeBytes cost nothing. Ordinary batches need no more.
+//  1. Up to freeBytes cost nothing. Ordinary batches need no more. Encoders announce larger windows
+//     and blocks than they fill, so a Reader tries this size first.
 //  2. For up to turnBytes, a Reader waits for one of Limits.Turns.
-//  3. For more, it waits until no other Reader has that much.
+//  3. For more, it waits until no other Reader has that much. It first gives up its turn and its
+//     window, so that it delays no smaller Reader.
 //  4. What exceeds the Limits is refused.
 //
 // A Reader keeps its turn until Close. So a goroutine must not wait for anything else meanwhile,
 // and must not read two compressed batches at a time.
 const (
+	// freeBytes is the window of zstd's default level, and twice the clients' default for a batch.
 	freeBytes = 2 << 20
 	// turnBytes is the largest window of zstd's levels below the "ultra" ones.
 	turnBytes = 8 << 20
@@ -53,11 +56,12 @@ func CurrentLimits() Limits {
 	return Limits{Window: MaxWindow, Held: 128 << 20}
 }
 
-// gate lets a number of Readers in.
+// gate lets a number of Readers in, in the order of their arrival.
 type gate struct {
-	mu     sync.Mutex
-	left   sync.Cond
-	inside int
+	mu      sync.Mutex
+	next    sync.Cond // Signal wakes the Reader that has waited longest
+	inside  int
+	waiting int
 }
 
 var usualTurns, largeTurn gate
@@ -65,38 +69,52 @@ var usualTurns, largeTurn gate
 func (g *gate) enter(most int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.left.L == nil {
-		g.left.L = &g.mu
+	if g.inside < most {
+		g.inside++
+		return
 	}
-	for g.inside >= most {
-		g.left.Wait()
+	if g.next.L == nil {
+		g.next.L = &g.mu
 	}
-	g.inside++
+	g.waiting++
+	g.next.Wait()
 }
 
+// leave hands the turn over. If it became free instead, a newcomer could overtake the waiters.
 func (g *gate) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.inside--
-	g.left.Broadcast()
-}
-
-// Reserve waits until the Reader, or its caller, may take that much memory. The holder of the large
-// turn never waits, so Readers can't block each other for good.
-func (r *Reader) Reserve(bytes int) {
-	if bytes <= freeBytes || r.turn == &largeTurn {
+	if g.waiting == 0 {
+		g.inside--
 		return
 	}
-	switch turns := CurrentLimits().Turns; {
-	case turns == 0:
-	case bytes > turnBytes:
-		largeTurn.enter(1)
-		r.endTurn()
-		r.turn = &largeTurn
-	case r.turn == nil:
-		usualTurns.enter(turns)
-		r.turn = &usualTurns
+	g.waiting--
+	g.next.Signal()
+}
+
+// MayWait reports whether Reserve needs another turn for that much memory. The caller should then
+// drop its own large buffers first, because no turn covers them during the wait.
+func (r *Reader) MayWait(bytes int) bool {
+	covered := bytes <= freeBytes || r.turn == &usualTurns && bytes <= turnBytes || r.turn == &largeTurn
+	return !covered && CurrentLimits().Turns > 0
+}
+
+// Reserve waits until the Reader, or its caller, may take that much memory. No Reader waits while
+// it has a turn, so Readers can't block each other for good.
+func (r *Reader) Reserve(bytes int) {
+	if !r.MayWait(bytes) {
+		return
 	}
+	if r.zstd.window > freeBytes {
+		r.zstd.release() // More opens it again
+	}
+	r.endTurn()
+	turn, most := &usualTurns, CurrentLimits().Turns
+	if bytes > turnBytes {
+		turn, most = &largeTurn, 1
+	}
+	turn.enter(max(most, 1))
+	r.turn = turn
 }
 
 func (r *Reader) endTurn() {

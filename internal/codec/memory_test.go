@@ -10,9 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
 )
 
 func withLimits(t *testing.T, l Limits) {
@@ -109,7 +111,7 @@ func drain(c Type, src []byte, each func(*Reader)) (size int, err error) {
 
 func TestWindowAboveTheLimit(t *testing.T) {
 	withLimits(t, Limits{Window: 16 << 20})
-	if _, err := drain(Zstd, zstdWithWindow(t, 32<<20, make([]byte, 2<<20)), func(*Reader) {}); !errors.Is(err, ErrWindow) {
+	if _, err := drain(Zstd, zstdWithWindow(t, 32<<20, make([]byte, 3<<20)), func(*Reader) {}); !errors.Is(err, ErrWindow) {
 		t.Errorf("zstd: %v", err)
 	}
 	const size = 17 << 20
@@ -130,7 +132,10 @@ func TestReadersTakeTurns(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				size, err := drain(c, packed, func(*Reader) {
+				size, err := drain(c, packed, func(r *Reader) {
+					if c == Zstd && r.zstd.given <= freeBytes {
+						return // this much needs only the free window
+					}
 					if n := inside.Add(1); n > most {
 						t.Errorf("%v: %d readers at once, want %d", c, n, most)
 					}
@@ -150,4 +155,118 @@ func TestReadersTakeTurns(t *testing.T) {
 	if usualTurns.inside+largeTurn.inside != 0 {
 		t.Error("a turn was not returned")
 	}
+}
+
+// streamed returns a frame like those of Java's encoder, which names its window but not its size.
+func streamed(t testing.TB, window int, src []byte) []byte {
+	var out bytes.Buffer
+	w, err := zstd.NewWriter(&out, zstd.WithWindowSize(window), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.Write(src); errors.Join(err, w.Flush(), w.Close()) != nil {
+		t.Fatal("compress")
+	}
+	return out.Bytes()
+}
+
+// inLargeBlocks returns an lz4 frame like those of Go's clients, whose blocks may have 4 MiB.
+func inLargeBlocks(t *testing.T, src []byte) []byte {
+	var out bytes.Buffer
+	w := lz4.NewWriter(&out)
+	if _, err := w.Write(src); errors.Join(err, w.Close()) != nil {
+		t.Fatal("compress")
+	}
+	return out.Bytes()
+}
+
+// What a header allows costs nothing. Only output that needs the memory takes a turn.
+func TestOnlyLargeOutputTakesATurn(t *testing.T) {
+	withLimits(t, Limits{Window: 16 << 20, Turns: 2})
+	f := func(name string, c Type, packed, want []byte, wantTurn bool) {
+		t.Helper()
+		turn := false
+		if _, err := drain(c, packed, func(r *Reader) { turn = turn || r.turn != nil }); err != nil || turn != wantTurn {
+			t.Errorf("%s, %d bytes: took a turn: %t, %v", name, len(want), turn, err)
+		}
+		if got, err := Decompress(nil, c, packed, len(want)); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: %d of %d bytes, %v", name, len(got), len(want), err)
+		}
+	}
+	large := repetitive(3<<20, 5<<19)
+	copy(large[len(large)-50_000:], large) // a repetition that no free window reaches
+	for _, src := range [][]byte{large[:100], large[:1<<20], large[:freeBytes], large} {
+		isLarge := len(src) > freeBytes
+		for _, c := range compressed {
+			packed, _ := Compress(nil, c, DefaultLevel, src)
+			f(c.String(), c, packed, src, false)
+		}
+		f("Java's default level", Zstd, streamed(t, 2<<20, src), src, false)
+		f("a high level", Zstd, streamed(t, 8<<20, src), src, isLarge)
+		f("an ultra level", Zstd, streamed(t, 16<<20, src), src, isLarge)
+		oneCall, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+		f("a frame with its size", Zstd, oneCall.EncodeAll(src, nil), src, isLarge)
+		f("large lz4 blocks", LZ4, inLargeBlocks(t, src), src, isLarge)
+		f("one snappy block", Snappy, s2.EncodeSnappy(nil, src), src, isLarge)
+	}
+	small := streamed(t, 8<<20, large[:100])
+	f("two frames", Zstd, slices.Concat(small, small), slices.Concat(large[:100], large[:100]), true)
+	small[zstdWindowAt] = 17 << 3
+	f("a window above the limit", Zstd, small, large[:100], false)
+	small[zstdWindowAt]++
+	if _, err := Decompress(nil, Zstd, small, 100); err == nil {
+		t.Error("a window above Kafka's limit was accepted")
+	}
+}
+
+func TestWaiterGivesUpItsTurnAndWindow(t *testing.T) {
+	withLimits(t, Limits{Window: MaxWindow, Turns: 1})
+	src := repetitive(3<<20, 1<<20)
+	packed := streamed(t, 8<<20, src)
+	holder, _ := NewReader(None, nil)
+	holder.Reserve(turnBytes + 1)
+	waiter, _ := NewReader(Zstd, packed)
+	defer waiter.Close()
+	var got []byte
+	var err error
+	for waiter.turn == nil && err == nil {
+		got, err = waiter.More(got)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		go waiter.Reserve(turnBytes + 1)
+		synctest.Wait()
+		if usualTurns.inside != 0 || waiter.zstd.stream != nil {
+			t.Errorf("the waiter has %d turns, and a window: %t", usualTurns.inside, waiter.zstd.stream != nil)
+		}
+		holder.Close()
+	})
+	for err == nil {
+		got, err = waiter.More(got)
+	}
+	if err != io.EOF || !bytes.Equal(got, src) {
+		t.Errorf("%d of %d bytes, %v", len(got), len(src), err)
+	}
+}
+
+func TestTurnsComeInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g gate
+		var order []int
+		pass := func(i int) {
+			g.enter(1)
+			order = append(order, i)
+			g.leave()
+		}
+		g.enter(1)
+		for i := range 5 {
+			go pass(i)
+			synctest.Wait()
+		}
+		g.leave()
+		pass(5)
+		synctest.Wait()
+		if !slices.IsSorted(order) {
+			t.Error(order)
+		}
+	})
 }

@@ -105,6 +105,7 @@ func (r *Reader) openLargeSnappy(block []byte, size int) error {
 	if reach > CurrentLimits().Window {
 		return ErrWindow
 	}
+	r.snappy = nil // the previous block's history must not stay during a wait
 	r.Reserve(reach)
 	r.snappy = &largeSnappy{elements: block[n:], history: make([]byte, max(reach, snappyPiece)), size: size}
 	return nil

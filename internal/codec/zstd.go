@@ -1,7 +1,6 @@
 package codec
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"sync"
@@ -16,14 +15,49 @@ const (
 	// streaming.
 	zstdWhole = 1 << 20
 	zstdPiece = 64 << 10
+
+	// A frame's header has the window's size in one byte, unless the window is the whole output.
+	// Its upper five bits are the exponent above 1 KiB (RFC 8878, 3.1.1.1.2).
+	zstdWindowAt   = 5
+	zstdFreeWindow = (21 - 10) << 3 // freeBytes
 )
 
-// zstdReader is the state of a Reader whose data doesn't fit into zstdWhole.
+// zstdReader is the state of a Reader whose data or window doesn't fit into zstdWhole. It tries
+// decoders for freeBytes, turnBytes and Limits.Window in this order. Each starts at the beginning.
 type zstdReader struct {
-	stream *zstd.Decoder
-	src    bytes.Reader
-	window int   // the largest that stream accepts
-	given  int64 // number of bytes that the stream has returned
+	stream *zstd.Decoder // nil while the Reader waits for a turn
+	src    zstdSource
+	window int   // the largest that stream accepts; 0 before the first
+	given  int64 // number of bytes that the Reader has returned
+}
+
+// zstdSource is the compressed data. If it is narrowed, the first frame announces a window of
+// freeBytes instead of its larger one. The first freeBytes of output can't refer back any further.
+type zstdSource struct {
+	data     []byte
+	at       int
+	narrowed bool
+}
+
+func (s *zstdSource) Read(p []byte) (int, error) {
+	if s.at == len(s.data) {
+		return 0, io.EOF
+	}
+	n := copy(p, s.data[s.at:])
+	if i := zstdWindowAt - s.at; s.narrowed && i >= 0 && i < n {
+		p[i] = zstdFreeWindow
+	}
+	s.at += n
+	return n, nil
+}
+
+// announcedWindow returns the window in the first frame's header, or 0 if there is none.
+func announcedWindow(data []byte) uint64 {
+	var h zstd.Header
+	if h.Decode(data) != nil {
+		return 0
+	}
+	return h.WindowSize
 }
 
 // The options are constant and valid, so NewReader cannot fail.
@@ -33,7 +67,8 @@ var (
 			zstd.WithDecoderMaxMemory(zstdWhole), zstd.WithDecoderMaxWindow(MaxWindow))
 		return d
 	}}
-	zstdStreams = sync.Pool{New: func() any { return newZstdStream(turnBytes) }}
+	zstdFreeStreams = sync.Pool{New: func() any { return newZstdStream(freeBytes) }}
+	zstdTurnStreams = sync.Pool{New: func() any { return newZstdStream(turnBytes) }}
 )
 
 func newZstdStream(window int) *zstd.Decoder {
@@ -65,10 +100,13 @@ func (z *zstdReader) release() {
 		return
 	}
 	z.stream.Reset(nil)
-	if z.window > turnBytes {
+	switch z.window {
+	case freeBytes:
+		zstdFreeStreams.Put(z.stream)
+	case turnBytes:
+		zstdTurnStreams.Put(z.stream)
+	default:
 		spareLarge.Store(&spareDecoder{weak.Make(z.stream), z.window})
-	} else {
-		zstdStreams.Put(z.stream)
 	}
 	z.stream = nil
 }
@@ -78,38 +116,41 @@ func exceedsDecoder(err error) bool {
 }
 
 func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
-	if r.zstd == nil {
+	z := &r.zstd
+	if z.window == 0 {
 		// Like Java's decoder, accept empty input. The caller will detect that the records are
 		// missing.
 		if len(r.rest) == 0 {
 			return dst, io.EOF
 		}
-		whole := zstdWholes.Get().(*zstd.Decoder)
-		out, err := whole.DecodeAll(r.rest, dst)
-		zstdWholes.Put(whole)
-		switch {
-		case err == nil:
-			return out, io.EOF
-		case !exceedsDecoder(err):
-			return dst, corrupt(Zstd, "%v", err)
+		window := announcedWindow(r.rest)
+		if window <= zstdWhole {
+			whole := zstdWholes.Get().(*zstd.Decoder)
+			out, err := whole.DecodeAll(r.rest, dst)
+			zstdWholes.Put(whole)
+			switch {
+			case err == nil:
+				return out, io.EOF
+			case !exceedsDecoder(err):
+				return dst, corrupt(Zstd, "%v", err)
+			}
 		}
-		r.zstd = new(zstdReader)
-		if err := r.openZstd(turnBytes); err != nil {
-			return dst, corrupt(Zstd, "%v", err)
-		}
+		z.src = zstdSource{data: r.rest, narrowed: window > freeBytes && window <= MaxWindow}
+		z.window = freeBytes
 	}
-	z := r.zstd
 	if cap(dst)-len(dst) < zstdPiece/4 {
 		dst = grow(dst, zstdPiece)
 	}
 	for {
-		n, err := z.stream.Read(dst[len(dst):min(cap(dst), len(dst)+zstdPiece)])
-		z.given += int64(n)
-		dst = dst[:len(dst)+n]
+		n, err := r.readZstd(dst[len(dst):min(cap(dst), len(dst)+zstdPiece)])
+		// With a narrowed window, only the first freeBytes are certain, and no error is.
+		uncertain := z.src.narrowed && (z.given+int64(n) > freeBytes || n == 0 && err != io.EOF)
 		switch {
+		case uncertain:
 		case n > 0:
 			// If there was an error, the next call returns it again.
-			return dst, nil
+			z.given += int64(n)
+			return dst[:len(dst)+n], nil
 		case err == io.EOF:
 			return dst, io.EOF
 		case err == nil:
@@ -117,33 +158,50 @@ func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
 		case !exceedsDecoder(err) || z.window == MaxWindow:
 			return dst, corrupt(Zstd, "%v", err)
 		}
-		window := CurrentLimits().Window
-		if z.window >= window {
+		if !z.widen() {
 			return dst, ErrWindow
-		}
-		if err := r.openZstd(window); err != nil {
-			return dst, corrupt(Zstd, "%v", err)
 		}
 	}
 }
 
-// openZstd starts over with a decoder for windows up to that size, and skips the output that was
-// already returned.
-func (r *Reader) openZstd(window int) error {
-	z := r.zstd
+func (r *Reader) readZstd(p []byte) (int, error) {
+	if r.zstd.stream == nil {
+		if err := r.openZstd(); err != nil {
+			return 0, err
+		}
+	}
+	return r.zstd.stream.Read(p)
+}
+
+// widen selects the next larger decoder, if the limits allow one.
+func (z *zstdReader) widen() bool {
 	z.release()
-	if r.turn == &usualTurns { // Readers that wait for the large turn must not hold all others
-		r.endTurn()
+	next := turnBytes
+	if z.window >= turnBytes {
+		next = CurrentLimits().Window
 	}
-	r.Reserve(window)
-	z.window = window
-	if window > turnBytes {
-		z.stream = largeZstdStream(window)
-	} else {
-		z.stream = zstdStreams.Get().(*zstd.Decoder)
+	if next <= z.window {
+		return false
 	}
-	z.src.Reset(r.rest)
-	if err := z.stream.Reset(&z.src); err != nil {
+	z.window, z.src.narrowed = next, false
+	return true
+}
+
+// openZstd starts over with a decoder for the selected window, and skips the output that was
+// already returned.
+func (r *Reader) openZstd() error {
+	z := &r.zstd
+	r.Reserve(z.window)
+	z.src.at = 0
+	switch z.window {
+	case freeBytes:
+		z.stream = zstdFreeStreams.Get().(*zstd.Decoder)
+	case turnBytes:
+		z.stream = zstdTurnStreams.Get().(*zstd.Decoder)
+	default:
+		z.stream = largeZstdStream(z.window)
+	}
+	if err := z.stream.Reset(&z.src); err != nil || z.given == 0 {
 		return err
 	}
 	_, err := io.CopyN(io.Discard, z.stream, z.given)

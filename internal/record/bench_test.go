@@ -1,10 +1,12 @@
 package record
 
 import (
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/codec"
@@ -83,6 +85,32 @@ func BenchmarkAppend(b *testing.B) {
 			v.Release()
 		}
 	})
+}
+
+// BenchmarkAppendStreamed is like BenchmarkAppend for the zstd frames of Java's encoder, which
+// announce a window of 2 MiB and no size.
+func BenchmarkAppendStreamed(b *testing.B) {
+	for _, size := range []int{100, 16 << 10, 1 << 20, 4 << 20} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			batch := clientBatch(b, codec.Zstd, size, 100)
+			// Replace the frame's header. The encoder's has a window or a size, or both.
+			frame := batch.Payload()
+			oneSegment, sizeFlag := int(frame[4]>>5&1), frame[4]>>6
+			blocks := frame[6-oneSegment+[]int{oneSegment, 2, 4, 8}[sizeFlag]:]
+			batch = slices.Concat(batch[:HeaderSize], Batch("\x28\xb5\x2f\xfd\x00\x58"), blocks)
+			binary.BigEndian.PutUint32(batch[posLength:], uint32(len(batch)-LogOverhead))
+			batch.SetCRC()
+			b.ReportAllocs()
+			o := benchOptions
+			for b.Loop() {
+				v, err := Validate(batch, &o)
+				if err != nil {
+					b.Fatal(err)
+				}
+				v.Release()
+			}
+		})
+	}
 }
 
 // BenchmarkTrusted is like BenchmarkAppend, but checks only header and CRC.

@@ -214,6 +214,9 @@ func (b *Builder) Spill(limit int) error {
 		b.err = b.packed.Add(b.records)
 	}
 	b.spilled, b.records = b.spilled+len(b.records), b.records[:0]
+	if cap(b.records) > 2*spillFrom {
+		b.records = nil // the record's reader may give up the turn that covers this memory
+	}
 	if b.err == nil && b.packed.Len() > limit {
 		b.err = TooLargeForMemory{"the rewritten batch", limit}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash"
 	"io"
+	"slices"
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kerr"
@@ -57,6 +58,10 @@ func (s *stream) fill() bool {
 func (s *stream) fillTo(size int) bool {
 	const room = 128 << 10 // for the usual piece of a codec
 	if s.data != nil && size > skipFrom {
+		if cap(s.buffer) > keepBuffer && s.data.MayWait(size) {
+			s.buffer = slices.Clone(s.window)
+			s.window = s.buffer
+		}
 		s.data.Reserve(size)
 		if have := len(s.window); have+room/2 > cap(s.buffer) {
 			grown := make([]byte, have, min(4*have, size)+room)
