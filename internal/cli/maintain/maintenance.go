@@ -43,6 +43,7 @@ type maintenance struct {
 
 func newMaintenance(e *tool.Env) *maintenance {
 	m := &maintenance{CommandLine: tool.NewCommandLine(e)}
+	m.TakesNumbers = true
 	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster. The default is $"+tool.ServersVariable+".")
 	m.commandConfig = m.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	m.verbose = m.Flag("verbose", "Don't shorten long lists.")

@@ -12,13 +12,15 @@ import (
 // Options parses command lines like joptsimple, which most of Kafka's tools use. It accepts `--opt
 // value` and `--opt=value`, with one or two dashes. A required argument is always the next word,
 // even if it looks like an option, and options may be repeated. Numeric arguments are not validated
-// until the tool reads them. Messages are joptsimple's. Unlike joptsimple, it refuses --flag=false,
-// and a --dry-run that it would not take for that option.
+// until the tool reads them. Messages are joptsimple's. Unlike joptsimple, it refuses --flag=false
+// and --flag false, and a dry-run that it would not take for that option.
 type Options struct {
 	// Abbreviate accepts long names shortened to a unique prefix. Kafka's own tools disable this.
 	Abbreviate bool
-	Declared   []*Option
-	byName     map[string]*Option
+	// TakesNumbers says that a 0 after a flag is an argument, such as a node id, and not a no.
+	TakesNumbers bool
+	Declared     []*Option
+	byName       map[string]*Option
 }
 
 // Option is one option of a parser.
@@ -120,18 +122,18 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 		p.seen[opt] = true
 		p.Order = append(p.Order, opt)
 		switch {
-		case opt.needs == noArg && slices.Contains(negations, strings.ToLower(value)):
+		case opt.needs == noArg && (inline && !isOneOf(value, yesWords) || i+1 < len(args) && o.meansNo(args[i+1])):
 			return nil, &OptionError{"OptionArgumentConversionException", fmt.Sprintf("--%s takes no value, so leave it out to turn it off", name)}
 		case opt.needs == noArg:
 		case inline:
 			p.values[opt] = append(p.values[opt], value)
 		case opt.needs == requiredArg:
-			if i+1 == len(args) || meansDryRun(args[i+1]) {
+			if i+1 == len(args) || isDryRunOption(args[i+1]) {
 				return nil, &OptionError{"OptionMissingRequiredArgumentException", fmt.Sprintf("Option %s requires an argument", opt.Names[0])}
 			}
 			i++
 			p.values[opt] = append(p.values[opt], args[i])
-		case i+1 < len(args) && (!looksLikeOption(args[i+1]) || isNegative(args[i+1])):
+		case i+1 < len(args) && (!looksLikeOption(args[i+1]) || isNegative(args[i+1])) && !isDryRunOption(args[i+1]):
 			i++
 			p.values[opt] = append(p.values[opt], args[i])
 		}
@@ -142,15 +144,32 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 	return p, nil
 }
 
-// negations are the values with which a user may try to turn a flag off, as in --execute=false.
-var negations = []string{"false", "no", "off", "0"}
+// A user may take a flag for an option with a value, as in --execute=true or --execute false.
+var (
+	yesWords = []string{"true", "t", "yes", "y", "on", "1"}
+	noWords  = []string{"false", "f", "no", "n", "off"}
+)
 
-// meansDryRun reports whether a word is --dry-run, also with the dashes of a word processor. The
-// tool would do its work if it took that for a value, as after an empty variable, or ignored it.
-func meansDryRun(word string) bool {
-	name := strings.TrimLeftFunc(word, func(r rune) bool { return unicode.Is(unicode.Dash, r) })
-	return name == "dry-run" && name != word
+func isOneOf(word string, words []string) bool { return slices.Contains(words, strings.ToLower(word)) }
+
+func (o *Options) meansNo(word string) bool {
+	return isOneOf(word, noWords) || word == "0" && !o.TakesNumbers
 }
+
+// meansDryRun reports whether a word is --dry-run, also without dashes or with those of a word
+// processor. The tool would do its work if it ignored that.
+func meansDryRun(word string) bool {
+	name, _, _ := strings.Cut(strings.TrimLeftFunc(word, isDash), "=")
+	return isOneOf(name, []string{"dry-run", "dry_run", "dryrun"})
+}
+
+// isDryRunOption is for the place of a value, where --dry-run ends up after an empty variable.
+// Without dashes it may be a name.
+func isDryRunOption(word string) bool {
+	return meansDryRun(word) && strings.IndexFunc(word, isDash) == 0
+}
+
+func isDash(r rune) bool { return unicode.Is(unicode.Dash, r) }
 
 func looksLikeOption(a string) bool { return len(a) > 1 && a[0] == '-' }
 

@@ -53,6 +53,16 @@ func TestOptions(t *testing.T) {
 	f("-n 8", "|||n||")
 	f("--keys a,b --keys c", "||||a+b+c|")
 	f("x --list y -- --topic", "list|||||x+y+--topic")
+	for _, no := range []string{"=false", "=n", "=", "=never", " false", " No", " n", " 0", "=true off"} {
+		f("--list"+no, "OptionArgumentConversionException: --list takes no value, so leave it out to turn it off")
+	}
+	f("--list=true", "list|||||")
+	f("--list true", "list|||||true")
+	for _, word := range []string{"dry-run", "dryrun", "dry-run=true", "—dry-run=true"} {
+		f("--topic a "+word, "UnrecognizedOptionException: "+word+" is not a recognized option")
+	}
+	f("--codec —dry-run", "UnrecognizedOptionException: —dry-run is not a recognized option")
+	f("--topic dry-run", "|dry-run||||")
 	f("--top a", "UnrecognizedOptionException: top is not a recognized option")
 	f("-x", "UnrecognizedOptionException: x is not a recognized option")
 	f("-xyz", "UnrecognizedOptionException: x is not a recognized option")
@@ -61,6 +71,14 @@ func TestOptions(t *testing.T) {
 	f("--number many", "OptionArgumentConversionException: Cannot parse argument 'many' of option number")
 	f("--number 1_0", "OptionArgumentConversionException: Cannot parse argument '1_0' of option number")
 	f("--number 2147483648", "OptionArgumentConversionException: Cannot parse argument '2147483648' of option number")
+}
+
+func TestZeroAfterFlagMayBeNodeID(t *testing.T) {
+	o := Options{TakesNumbers: true}
+	o.Flag("yes", "")
+	if p, err := o.Parse([]string{"--yes", "0"}); err != nil || len(p.Rest) != 1 {
+		t.Errorf("%v, %v", p, err)
+	}
 }
 
 // TestAbbreviations checks abbreviated options. Kafka's own tools disable them.
