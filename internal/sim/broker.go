@@ -182,6 +182,10 @@ func (b *broker) register() {
 		}
 	}
 	support(safeguard.Feature.Name, 0, safeguard.Feature.Max)
+	if b.n.c.data.newTier != nil {
+		f := safeguard.EndingFeature(!b.n.lacksStore)
+		support(f.Name, 0, f.Max)
+	}
 	if b.n.c.data.cfg.Hints {
 		f := hints.Feature(true)
 		support(f.Name, 0, f.Max)

@@ -33,6 +33,7 @@ type raftNode struct {
 	rack          string // of its next registration
 	segmentBytes  int32  // replaces that of the cluster, unless it is 0
 	skipsUploaded bool   // follower.fetch.last.tiered.offset.enable
+	lacksStore    bool   // it starts without the settings for tiered storage
 
 	crowding
 	c   *RaftCluster

@@ -3,12 +3,14 @@ package sim
 // This file follows docs/operations/tiered-storage/stop.md, and checks T16.
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -23,10 +25,33 @@ func TestTieredEndingWaits(t *testing.T) {
 	for _, script := range []func(*tiering){
 		(*tiering).endAfterLosingFullCopy, (*tiering).endWithReplicaDown, (*tiering).endByMovingReplica, (*tiering).endByDeletingRecords,
 		(*tiering).endWithLostObject, (*tiering).endWithoutAnyCopy, (*tiering).endUnderKafka, (*tiering).endAfterResumedUploads,
-		(*tiering).endWithUnheardReplica,
+		(*tiering).endWithUnheardReplica, (*tiering).endWithMuteFollower, (*tiering).endOfCompactedTopic,
 	} {
 		sweep(t, 2, tieredEnding(script))
 	}
+}
+
+// TestTieredEndingUnderQuota has a quota whose window is smaller than a segment.
+func TestTieredEndingUnderQuota(t *testing.T) {
+	quota := map[string]string{"remote.log.manager.fetch.max.bytes.per.second": "15"}
+	sweep(t, 2, playTieredWith(quota, OperationsConfig{}, func(m *tiering) {
+		m.heal()
+		_, short := m.stopUploads()
+		m.elect(short)
+		m.set("remote.storage.enable", false)
+		m.sleep(5 * time.Second)
+		log := short.tiered().Log()
+		require(log.Tier().Ending(), "the copy ignores the quota")
+		start, asked := log.LogStartOffset(), m.Now
+		m.until("a remote read", func() bool { return m.read(short, start, 0) > start })
+		require(m.Now.Sub(asked) < 3*time.Second, "a consumer has waited %v for the copy", m.Now.Sub(asked))
+		for log.Tier().Ending() {
+			was := log.LocalStartOffset()
+			m.sleep(90 * time.Second)
+			require(log.LocalStartOffset() < was, "the copy stands still")
+		}
+		m.requireEnded()
+	}))
 }
 
 // stopUploads takes steps 1 and 2 of the guide. From then on, no record may be given up.
@@ -236,6 +261,34 @@ func (m *tiering) endByDeletingRecords() {
 	m.switchOffWithout(short)
 	m.deleteRecords(m.leader(), m.findings(m.leader()).UploadedEnd)
 	m.until("the end of all segments (T8)", func() bool { return len(m.segments()) == 0 })
+	m.requireEnded()
+}
+
+// endOfCompactedTopic has the same way out. It deletes no record beyond the uploads.
+func (m *tiering) endOfCompactedTopic() {
+	_, short := m.stopUploads()
+	m.switchOffWithout(short)
+	m.set("min.compaction.lag.ms", time.Hour.Milliseconds())
+	m.set("cleanup.policy", "compact")
+	m.sleep(time.Second)
+	end := m.findings(m.leader()).UploadedEnd
+	_, err := m.leader().tiered().DeleteRecords(m.Now, end+1, newAck())
+	require(errors.Is(err, kerr.PolicyViolation), "deleting more than the uploads gives %v", err)
+	m.deleteRecords(m.leader(), end)
+	m.until("the end of all segments (T8)", func() bool { return len(m.segments()) == 0 })
+}
+
+// endWithMuteFollower gives an empty disk to a follower that neither reports nor skips records,
+// while its leader lacks some.
+func (m *tiering) endWithMuteFollower() {
+	full, short := m.stopUploads()
+	m.elect(short)
+	m.switchOffWithout(full)
+	full.lacksStore = true
+	m.refill(full)
+	require(len(m.segments()) > 0, "T16: the objects go without the report of n%d", full.id)
+	full.lacksStore = false
+	m.stop(full)
 	m.requireEnded()
 }
 

@@ -86,6 +86,9 @@ func tieredMutants(caughtBy mutantAdder) {
 	f = caughtBy(tieredEnding((*tiering).endAfterLosingFullCopy))
 	f("lowest", "the lowest local start outlasts its disk", ending, "min(e.reports.lowest, report.LocalStart)", "report.LocalStart")
 
+	f = caughtBy(tieredEnding((*tiering).endWithMuteFollower))
+	f("mute", "a leader becomes whole for a follower that can't skip records", ending, "m.Mute && m.Rejoining", "false")
+
 	f = caughtBy(tieredEnding((*tiering).endUnderKafka))
 	f("peers", "records without objects come from the other replicas", ending, "case len(v.Within(m.Start, m.LocalStart)) == 0:", "case false:")
 

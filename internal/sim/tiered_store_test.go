@@ -74,6 +74,9 @@ func addRemoteTier(c *RaftCluster) *remoteTier {
 
 // newManager does the work of package tieredloop for one process.
 func (t *remoteTier) newManager(b *broker) *remote.Manager {
+	if b.n.lacksStore {
+		return nil
+	}
 	k, log := &tierClient{remoteTier: t, n: b.n, found: map[kafka.UUID]bool{}}, b.notes()
 	t.clients[b.n] = k
 	m := remote.New(remote.Options{
@@ -83,6 +86,7 @@ func (t *remoteTier) newManager(b *broker) *remote.Manager {
 		Replicas:       func() *replica.Set { return b.replicas },
 		HoldsDeletions: func(*metadata.Image) bool { return t.held },
 		NewID:          func() kafka.UUID { return t.UUID("segments") },
+		Sleep:          func(_ context.Context, d time.Duration) error { t.sleep(d); return nil },
 		Go:             func(f func(context.Context)) { b.begin(func() { f(context.Background()) }) },
 		AwaitMetadata: func(context.Context) error {
 			goal := t.c.data.newest.Provenance().Offset

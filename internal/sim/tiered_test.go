@@ -64,12 +64,17 @@ func tieredEnding(ending func(*tiering)) simulation {
 }
 
 func playTiered(faults OperationsConfig, script func(*tiering)) simulation {
+	return playTieredWith(nil, faults, script)
+}
+
+func playTieredWith(properties map[string]string, faults OperationsConfig, script func(*tiering)) simulation {
 	return func(w *World) (*RaftCluster, error) {
 		data := DataConfig{PartitionBytes: 400, WithoutELR: true, Operations: faults, Files: FilesConfig{Disk: diskRepaired}, Properties: tieredProperties()}
 		data.FilesAhead = mostAhead
 		maps.Copy(data.Properties, map[string]string{
 			"log.index.interval.bytes": "100", "log.segment.delete.delay.ms": "0", "log.retention.ms": "-1", "log.local.retention.ms": "-1",
 		})
+		maps.Copy(data.Properties, properties)
 		g := newRig(director{w, w.Rand("tiered")}, 0, 4, data)
 		m := &tiering{rig: g, tier: addRemoteTier(g.c), sweeper: g.brokers[3], unclean: g.oneIn(2), tierOracle: newTierOracle()}
 		for i, n := range g.brokers {

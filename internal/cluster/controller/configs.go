@@ -238,7 +238,7 @@ func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Conf
 			return nil, err
 		}
 	}
-	return records, c.checkExists(res)
+	return records, cmp.Or(c.checkExists(res), c.checkEndOfTiering(res, after))
 }
 
 func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configChange, before map[string]string) error {

@@ -39,6 +39,28 @@ func (c *Controller) checkDefaultPolicy(ch configChange, before string) error {
 	return nil
 }
 
+// checkEndOfTiering refuses to switch a topic's tiering off while a broker would lose records then.
+// It needs no replica for that, because the catalogue's leader deletes the objects. A fenced broker
+// counts too, because it may return.
+func (c *Controller) checkEndOfTiering(res metadata.Resource, after map[string]string) error {
+	staysOn := strings.EqualFold(strings.TrimSpace(after["remote.storage.enable"]), "true")
+	if res.Type != metadata.ResourceTopic || staysOn || !safeguard.IsTiered(c.Image(), res.Name) {
+		return nil
+	}
+	var hasty []kafka.BrokerID
+	for b := range c.Image().Brokers() {
+		if safeguard.EndingLevelOf(b) == safeguard.EndsAtOnce {
+			hasty = append(hasty, b.ID)
+		}
+	}
+	if hasty == nil {
+		return nil
+	}
+	slices.Sort(hasty)
+	return kerr.InvalidConfig.With("Tiering of topic '%s' can't be switched off yet. The brokers %v run Kafka or an older Highwater, and could then delete records that replicas still need. "+
+		"Finish the upgrade or the takeover, or unregister them with kafka-cluster.sh if they are gone. Until then, remote.log.copy.disable=true stops the uploads.", res.Name, hasty)
+}
+
 // NoteAcceptedLosses puts a safeguard.AcceptedLossNote before each unclean election in a tiered
 // topic that an operator or the config has asked for. It then also removes the outdated notes.
 func (c *Controller) NoteAcceptedLosses(res Result) Result {

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,6 +41,47 @@ func TestDefaultPolicySparesTieredTopics(t *testing.T) {
 	f("", "delete", 0)
 	setTopicConfig(k, "tiered", "cleanup.policy", "delete")
 	f("", "compact", 0)
+}
+
+func TestEndOfTieringNeedsEveryBroker(t *testing.T) {
+	k := withTieredTopic(t)
+	k.run(3) // it has no replica
+	setTopicConfig(k, "tiered", "remote.log.delete.on.disable", "true")
+	refused := func(brokers string) {
+		t.Helper()
+		check := func(code int16, text string) {
+			t.Helper()
+			if code != kerr.InvalidConfig.Code || !strings.Contains(text, brokers) {
+				t.Fatalf("error %d (%s), want one that names %s", code, text, brokers)
+			}
+		}
+		check(setTopicConfig(k, "tiered", "remote.storage.enable", "false"))
+		check(alterOne(k, kmsg.ConfigResourceTypeTopic, "tiered", "remote.storage.enable", kmsg.IncrementalAlterConfigOpDelete, nil))
+		omits := k.do(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "tiered",
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "remote.log.delete.on.disable", Value: new("true")}}}}}).(*kmsg.AlterConfigsResponse).Resources[0]
+		check(omits.ErrorCode, *omits.ErrorMessage)
+	}
+	accepted := func(topic, key, value string) {
+		t.Helper()
+		if code, text := setTopicConfig(k, topic, key, value); code != 0 {
+			t.Fatal(text)
+		}
+	}
+	refused("[1 2 3]")
+	accepted("tiered", "remote.log.copy.disable", "true")
+	accepted("plain", "remote.storage.enable", "false")
+
+	for id := int32(1); id <= 2; id++ {
+		k.gone(id)
+		k.register(id, 2, func(r *kmsg.BrokerRegistrationRequest) {
+			f := safeguard.EndingFeature(id == 1)
+			r.Features = append(r.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MaxSupportedVersion: f.Max})
+		})
+	}
+	k.gone(3)
+	refused("[3]")
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 3})
+	accepted("tiered", "remote.storage.enable", "false")
 }
 
 func TestOnlyWantedElectionsAcceptLoss(t *testing.T) {

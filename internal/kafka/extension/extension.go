@@ -75,6 +75,8 @@ const (
 	SafeguardsFeature = "highwater.safeguards"
 	// HintsFeature says that a broker can give hints to clients, and what its file says.
 	HintsFeature = "highwater.client.hints"
+	// TieredEndingFeature says that a broker loses no records when a topic's tiering ends.
+	TieredEndingFeature = "highwater.tiered.ending"
 	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
 	DisksRackPrefix = "highwater.disks:"
 	// UncommittedRack is the rack with which a repair also asks for uncommitted batches.

@@ -38,7 +38,8 @@ func (v *View) remoteNotices() (all notices) {
 			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
 	all.add(v.endings(), "Partitions that keep their remote records although tiering is off",
 		"The objects go when every replica is in sync, and has the records on its disk. That needs Highwater with the settings for tiered storage on each replica's broker, "+
-			"and remote.log.delete.on.disable=true. Start or reassign a replica that is down. To give the records up instead, run highwater delete-records with the end of the uploads.")
+			"and remote.log.delete.on.disable=true. Start or reassign a replica that is down. "+
+			"To end a wait without that, run highwater delete-records with its offset. That deletes all records below the offset on every replica, also those that the replicas have on their disks.")
 	var offline []string
 	for _, p := range v.Partitions {
 		if p.Leader == kafka.NoBroker && v.Tiered(p.ID.Topic) {
@@ -56,22 +57,27 @@ func (v *View) endings() (names []string) {
 	for _, p := range v.Partitions {
 		ofLeader := v.remoteFindings(p, p.Leader)
 		for _, id := range ofLeader.Awaited {
-			names = append(names, fmt.Sprintf("%v for broker %d (%s; the uploads end at offset %d)", p.ID, id, v.whyAwaited(p, id), ofLeader.UploadedEnd))
+			why, below := v.whyAwaited(p, id, ofLeader.UploadedEnd)
+			names = append(names, fmt.Sprintf("%v for broker %d (%s; or give up all records below offset %d)", p.ID, id, why, below))
 		}
 	}
 	return names
 }
 
-func (v *View) whyAwaited(p safety.Partition, id kafka.BrokerID) string {
-	switch f := v.remoteFindings(p, id); {
+// whyAwaited also returns the lowest log start that is known to end the wait for a replica.
+func (v *View) whyAwaited(p safety.Partition, id kafka.BrokerID, uploadedEnd kafka.Offset) (why string, start kafka.Offset) {
+	f := v.remoteFindings(p, id)
+	switch {
 	case !slices.Contains(p.ISR, id):
-		return "not in sync"
-	case f.CannotCopyBack != "":
-		return fmt.Sprintf("it can't copy the offsets %v: %s", f.NotCopiedBack, f.CannotCopyBack)
-	case len(f.NotCopiedBack) > 0:
-		return fmt.Sprintf("it lacks the offsets %v", f.NotCopiedBack)
+		return "not in sync", uploadedEnd
+	case len(f.NotCopiedBack) == 0:
+		return "it has not confirmed its records", uploadedEnd
 	}
-	return "it has not confirmed its records"
+	start = min(f.NotCopiedBack[len(f.NotCopiedBack)-1].Last+1, uploadedEnd)
+	if f.CannotCopyBack != "" {
+		return fmt.Sprintf("it can't copy the offsets %v: %s", f.NotCopiedBack, f.CannotCopyBack), start
+	}
+	return fmt.Sprintf("it lacks the offsets %v", f.NotCopiedBack), start
 }
 
 // skipAdvice names the command that gives up the first missing range.

@@ -89,17 +89,17 @@ func TestRemoteFindings(t *testing.T) {
 	f(tiered.Findings{Diverged: offsets}, "leader lacks", replica)
 
 	ending := tiered.Findings{Awaited: []kafka.BrokerID{1}, UploadedEnd: 120}
-	waits := func(why string) {
+	waits := func(why string, below int) {
 		t.Helper()
-		f(ending, "although tiering is off", fmt.Sprintf("a-0 for broker %d (%s; the uploads end at offset 120)", ending.Awaited[0], why))
+		f(ending, "although tiering is off", fmt.Sprintf("a-0 for broker %d (%s; or give up all records below offset %d)", ending.Awaited[0], why, below))
 	}
-	waits("it has not confirmed its records")
+	waits("it has not confirmed its records", 120)
 	ending.NotCopiedBack = offsets
-	waits("it lacks the offsets 50-99")
+	waits("it lacks the offsets 50-99", 100)
 	ending.CannotCopyBack = "no space"
-	waits("it can't copy the offsets 50-99: no space")
+	waits("it can't copy the offsets 50-99: no space", 100)
 	ending.Awaited[0] = 9
-	waits("not in sync")
+	waits("not in sync", 120)
 }
 
 func TestMoveKeepsTheLastCopy(t *testing.T) {

@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -23,7 +25,7 @@ type ending struct {
 	reporting, copying bool
 	awaited            []kafka.BrokerID // only a leader notes them
 	uploadedEnd        kafka.Offset     // or 0, if none are awaited
-	failure            string           // of the last attempt to copy a segment back
+	failure            string           // why copying back has last failed, until a copy succeeds
 }
 
 // tendEnding does a round's work for a replica whose uploads have stopped, or have begun again.
@@ -33,8 +35,9 @@ func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 	if _, due := m.dueReport(t); due {
 		m.beginReport(t)
 	}
-	p, exists := stateOf(m.o.Replicas().Image(), t.id)
-	m.noteAwaited(t, p)
+	image := m.o.Replicas().Image()
+	p, exists := stateOf(image, t.id)
+	m.noteAwaited(t, image, p)
 	if !exists || !log.Tier().Ending() {
 		m.locked(func() { t.ending.failure = "" })
 		return nil
@@ -44,7 +47,7 @@ func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 		return err
 	}
 	epoch, leads := t.leading()
-	switch step, start := k.NextEndStep(k.Marks, m.reports(t.id), p.Replicas, p.PartitionEpoch); {
+	switch step, start := k.NextEndStep(k.Marks, m.reports(t.id), reporters(image, p), p.PartitionEpoch); {
 	case step == tiered.MoveStart && leads:
 		if t.replica.AdvanceStart(epoch, start) == nil {
 			m.o.Info("tiering is off; gave up the remote records that no replica had", "partition", t.id.String(), "from", k.Start, "logStartOffset", start)
@@ -66,6 +69,18 @@ func stateOf(image *metadata.Image, id tiered.Partition) (metadata.Partition, bo
 		return t.Partition(id.Index)
 	}
 	return metadata.Partition{}, false
+}
+
+func reporters(image *metadata.Image, p metadata.Partition) []kafka.BrokerID {
+	members := make([]tiered.Member, len(p.Replicas))
+	for i, id := range p.Replicas {
+		members[i].ID = id
+		if b := image.Broker(id); b != nil {
+			members[i].Mute = safeguard.EndingLevelOf(b) < safeguard.EndsWithReports
+			members[i].Rejoining = !b.Fenced && !p.InISR(id)
+		}
+	}
+	return tiered.Reporters(members)
 }
 
 func (m *Manager) reports(id tiered.Partition) (rs tiered.Reports) {
@@ -131,7 +146,7 @@ func (m *Manager) beginReport(t *task) {
 }
 
 // noteAwaited lets a leader say for which replicas the objects stay.
-func (m *Manager) noteAwaited(t *task, p metadata.Partition) {
+func (m *Manager) noteAwaited(t *task, image *metadata.Image, p metadata.Partition) {
 	var awaited []kafka.BrokerID
 	var end kafka.Offset
 	listing, err := m.shardOf(t.id).list(t.id)
@@ -141,7 +156,7 @@ func (m *Manager) noteAwaited(t *task, p metadata.Partition) {
 	if off && leads && err == nil && len(listing.Segments) > 0 {
 		rs := m.reports(t.id)
 		awaited = rs.Awaited(listing, p.Replicas, p.PartitionEpoch)
-		if silent := rs.Silent(awaited); len(silent) > 0 { // the others wait for these
+		if silent := rs.Silent(reporters(image, p)); len(awaited) > 0 && len(silent) > 0 { // the others wait for these
 			awaited = silent
 		}
 	}
@@ -166,14 +181,17 @@ func (m *Manager) beginEndStep(t *task, step func(context.Context) error) {
 	}
 	t.ending.copying = true
 	m.copiers.add(func(ctx context.Context) {
-		err, failure := step(ctx), ""
-		if err == nil || errors.Is(err, errOverQuota) {
+		defer m.locked(func() { t.ending.copying = false })
+		switch err := step(ctx); {
+		case err == nil:
+			m.locked(func() { t.ending.failure = "" })
 			m.Wake()
-		} else if !superseded(err) {
-			failure = err.Error()
+		case errors.Is(err, errQuotaInUse):
+			m.Wake()
+		case !superseded(err):
+			m.locked(func() { t.ending.failure = err.Error() })
 			m.warn("could not copy records back from remote storage; retrying", t.id, err)
 		}
-		m.locked(func() { t.ending.copying, t.ending.failure = false, failure })
 	})
 }
 
@@ -194,13 +212,16 @@ func (m *Manager) askReplicas(ctx context.Context, k *outlook) error {
 	return m.o.Replicas().RepairRemoteOnly(m.o.Now(), k.log)
 }
 
-var errOverQuota = errors.New("remote.log.manager.fetch.max.bytes.per.second is reached")
+var errQuotaInUse = errors.New("another copy uses remote.log.manager.fetch.max.bytes.per.second")
 
 // copyBack puts the last remote segment below the local start into a log.
 func (m *Manager) copyBack(ctx context.Context, k *outlook) error {
 	span, _ := k.Find(k.LocalStart - 1)
-	if m.fetchQuota.take(&m.o, int64(span.Size)) > 0 {
-		return errOverQuota
+	if m.fetchQuota.isSet(&m.o) { // more copies would be no faster, and keep the copiers from uploads
+		if m.copiesBack.Swap(true) {
+			return errQuotaInUse
+		}
+		defer m.copiesBack.Store(false)
 	}
 	from := max(span.From, k.Start)
 	var producers []logfile.SnapshotEntry
@@ -225,6 +246,9 @@ func (m *Manager) copyBack(ctx context.Context, k *outlook) error {
 			return false
 		}
 		addErr, next, bytes = p.Add(b), b.NextOffset(), bytes+int64(len(b))
+		if addErr == nil {
+			addErr = m.payForCopy(ctx, k, int64(len(b)))
+		}
 		return addErr == nil && next < k.LocalStart
 	})
 	m.meters.count(k.id, FetchBytes, bytes)
@@ -239,6 +263,23 @@ func (m *Manager) copyBack(ctx context.Context, k *outlook) error {
 		m.o.Info("copied records back from remote storage", "partition", k.id.String(), "baseOffset", from, "lastOffset", k.LocalStart-1)
 	}
 	return err
+}
+
+// payForCopy waits until the quota for remote reads has had n bytes to spare.
+func (m *Manager) payForCopy(ctx context.Context, k *outlook, n int64) error {
+	for {
+		rest, pause := m.fetchQuota.takeSpare(&m.o, n)
+		if rest == 0 {
+			return nil
+		}
+		n = rest
+		if err := cmp.Or(m.o.Sleep(ctx, min(pause, time.Second)), k.log.Err(), k.unchanged()); err != nil {
+			return err
+		}
+		if !k.log.Tier().Ending() || k.log.Moving() {
+			return storage.ErrChanged
+		}
+	}
 }
 
 // endingLocked adds what the end of tiering waits for to the findings of a task.

@@ -45,3 +45,31 @@ func (l *limiter) take(o *Options, n int64) time.Duration {
 	}
 	return pause
 }
+
+func (l *limiter) isSet(o *Options) bool {
+	limit, _ := l.limit(o.Config())
+	return limit != math.MaxInt64
+}
+
+// spareShare is the part of a quota up to which background work may use it. The rest is a guess at
+// what lets a consumer begin a read at any time.
+const spareShare = 0.9
+
+// takeSpare charges as many of n bytes as consumers can spare. It returns the others, and how long
+// they must wait.
+func (l *limiter) takeSpare(o *Options, n int64) (rest int64, pause time.Duration) {
+	limit, w := l.limit(o.Config())
+	if limit == math.MaxInt64 {
+		return 0, 0
+	}
+	now, step := o.Now(), max(limit/20, 1) // even in a window of a second, a step stays below the limit
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ; n > 0; n -= min(n, step) {
+		if pause := l.rate.Pause(now, w, spareShare*float64(limit)); pause > 0 {
+			return n, pause
+		}
+		l.rate.Add(now, w, float64(min(n, step)))
+	}
+	return 0, 0
+}

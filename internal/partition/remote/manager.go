@@ -67,6 +67,7 @@ type Manager struct {
 	copiers, deleters     pool
 	confirmers            pool
 	copyQuota, fetchQuota limiter
+	copiesBack            atomic.Bool // a copy from the store is running under the fetchQuota
 	consumers, repairs    *readers
 	followers, searches   *downloads
 	source                source

@@ -19,12 +19,14 @@ const ToHighWatermark kafka.Offset = -1
 // deleted by the next round of retention.
 func (r *Replica) DeleteRecords(now time.Time, before kafka.Offset, ack *Ack) (low kafka.Offset, err error) {
 	low = kafka.NoOffset
+	// This ends a wait at the end of tiering, also if the topic has become compacted meanwhile.
+	endsTiering := before > 0 && before <= r.set.Remote().Findings(r).UploadedEnd
 	err = r.step(func(a *after) error {
 		if _, err := r.serving(kafka.NoLeaderEpoch, true); err != nil {
 			return err
 		}
 		log := r.Log()
-		if c := log.Config(); !c.Delete && c.Compact {
+		if c := log.Config(); !c.Delete && c.Compact && !endsTiering {
 			return kerr.PolicyViolation.With("Records of partition %v can not be deleted due to the configured policy", r.partition)
 		}
 		if before == ToHighWatermark {

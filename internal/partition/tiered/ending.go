@@ -14,6 +14,9 @@ package tiered
 // Any change of the leader, the ISR, the replicas or their directories raises the partition epoch,
 // so step 4 takes only reports from the current one. When uploads resume, the reports are withdrawn
 // before a disk drops a record.
+//
+// The controller switches tiering off only while all brokers keep to these steps. Reporters has the
+// rule for those that come later.
 
 import (
 	"encoding/binary"
@@ -99,6 +102,28 @@ func (rs Reports) Lacks(id kafka.BrokerID, now Report) bool {
 	}
 }
 
+// Member is a replica, as the metadata describes it.
+type Member struct {
+	ID kafka.BrokerID
+	// Mute is set if its broker never reports: it runs other software, or has no store.
+	Mute bool
+	// Rejoining is set if its broker runs, but it is not in the ISR.
+	Rejoining bool
+}
+
+// Reporters returns the replicas that step 2 waits for. A mute follower can't skip remote records
+// once tiering is off, so it may need a whole leader to get into the ISR. While one tries that, the
+// steps 2 and 3 go on without the mute replicas. Step 4 still waits for them.
+func Reporters(members []Member) (ids []kafka.BrokerID) {
+	needsWholeLeader := slices.ContainsFunc(members, func(m Member) bool { return m.Mute && m.Rejoining })
+	for _, m := range members {
+		if !m.Mute || !needsWholeLeader {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // Silent returns the replicas that have not reported since tiering was switched off.
 func (rs Reports) Silent(replicas []kafka.BrokerID) []kafka.BrokerID {
 	return slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return rs.of[id].State >= Lacking })
@@ -144,7 +169,7 @@ const (
 )
 
 // NextEndStep decides for a log that has remote records although tiering is off. The offset is the
-// new log start for MoveStart.
+// new log start for MoveStart. The replicas are the Reporters.
 func (v *View) NextEndStep(m Marks, rs Reports, replicas []kafka.BrokerID, epoch kafka.PartitionEpoch) (EndStep, kafka.Offset) {
 	allReported := len(rs.Silent(replicas)) == 0
 	switch {
