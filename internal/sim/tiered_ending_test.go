@@ -31,6 +31,16 @@ func TestTieredEndingWaits(t *testing.T) {
 	}
 }
 
+func TestTieredEndingWithUnknowns(t *testing.T) {
+	f := func(name string, script func(*tiering)) {
+		t.Run(name, func(t *testing.T) { sweep(t, 4, tieredEnding(script)) })
+	}
+	f("unheard disk", (*tiering).endAfterLosingUnheardCopy)
+	f("heard disks", (*tiering).endWithoutWaiting)
+	f("findings", (*tiering).endInPlainSight)
+	f("compaction", (*tiering).endBeforeCompaction)
+}
+
 // TestTieredEndingUnderQuota has a quota whose window is smaller than a segment.
 func TestTieredEndingUnderQuota(t *testing.T) {
 	quota := map[string]string{"remote.log.manager.fetch.max.bytes.per.second": "15"}
@@ -206,6 +216,78 @@ func (m *tiering) endAfterLosingFullCopy() {
 	m.leaveOnlyStore(short)
 	m.set("remote.storage.enable", false)
 	m.requireEnded()
+}
+
+// endAfterLosingUnheardCopy loses the only disk with all records right after step 2, before its
+// broker can report.
+func (m *tiering) endAfterLosingUnheardCopy() {
+	full, _ := m.skipRecords()
+	for _, n := range m.brokers {
+		if n != full {
+			m.refill(n)
+		}
+	}
+	m.keepsAll = true
+	m.update(full)
+	full.stallMetadata(true)
+	m.set("remote.log.copy.disable", true)
+	m.sleep(m.upTo(2 * time.Second))
+	m.cutPower(full)
+	full.stallMetadata(false)
+	m.until("another leader", func() bool { return m.state().Leader != full.id && m.state().Leader != kafka.NoBroker })
+	if m.Seed%2 == 0 {
+		full.emptyLogDirs()
+		m.awaitFullISR()
+		m.set("remote.storage.enable", false)
+	} else {
+		m.set("remote.storage.enable", false)
+		m.replaceReplica(full)
+	}
+	m.requireEnded()
+}
+
+// endWithoutWaiting leaves out step 2. All disks are known, so nothing is copied back.
+func (m *tiering) endWithoutWaiting() {
+	m.set("local.retention.bytes", 0)
+	end := m.producePlain(1).EndOffset()
+	m.awaitDropped(end, m.brokers...)
+	m.set("remote.log.copy.disable", true)
+	if m.Seed%2 == 0 {
+		m.sleep(3 * time.Second)
+		m.stop(m.follower())
+		m.awaitFullISR()
+	}
+	m.set("remote.storage.enable", false)
+	m.until("the end of all segments (T8)", func() bool { return len(m.segments()) == 0 })
+	require(m.leader().tiered().Log().LogStartOffset() == end, "records that no replica had are copied back")
+}
+
+// endInPlainSight requires that the leader shows the wait as soon as it knows of the switch.
+func (m *tiering) endInPlainSight() {
+	full, _ := m.stopUploads()
+	m.set("remote.storage.enable", false)
+	m.update(full)
+	require(len(m.findings(full).Awaited) > 0, "the leader shows no wait")
+	m.requireEnded()
+}
+
+// endBeforeCompaction checks that no tombstone can go while a replica may copy its key back.
+func (m *tiering) endBeforeCompaction() {
+	full, short := m.stopUploads()
+	m.switchOffWithout(short)
+	if m.Seed%2 == 0 {
+		m.set("remote.log.delete.on.disable", false)
+	}
+	cleanable := func() bool {
+		r, err := full.tiered().Log().CleanRange(m.Now)
+		return err == nil && r.CleanableBytes > 0
+	}
+	m.sleep(3 * time.Second)
+	require(!cleanable(), "the cleaner may run while n%d lacks records", short.id)
+	m.set("remote.log.delete.on.disable", true)
+	m.awaitFullISR()
+	m.until("work for the cleaner", cleanable)
+	require(!short.tiered().Log().Tier().HasRemoteOnly(), "the cleaner may run while n%d copies", short.id)
 }
 
 // leaveOnlyStore lets all replicas begin where one that has skipped records does.

@@ -81,7 +81,13 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("awaited", "the objects wait for every replica", sweep, "!s.awaitsReplicasLocked(image, p)", "true")
 
 	f = caughtBy(tieredEnding((*tiering).endWithUnheardReplica))
-	f("silent", "the log start waits for every replica", ending, "case allReported && rs.lowest", "case rs.lowest")
+	f("silent", "the log start waits for every replica", ending, "case allReported && rs.keptFrom()", "case rs.keptFrom()")
+
+	f = caughtBy(tieredEnding((*tiering).endAfterLosingUnheardCopy))
+	f("unheard", "a disk that never reported may have had all records", ending, "rs.paused && !rs.complete", "false")
+
+	f = caughtBy(tieredEnding((*tiering).endBeforeCompaction))
+	f("compaction", "no log is compacted while a replica may copy back", local, "t.mayBeCopiedBack() || ", "")
 
 	f = caughtBy(tieredEnding((*tiering).endAfterLosingFullCopy))
 	f("lowest", "the lowest local start outlasts its disk", ending, "min(e.reports.lowest, report.LocalStart)", "report.LocalStart")

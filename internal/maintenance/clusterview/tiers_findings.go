@@ -38,7 +38,7 @@ func (v *View) remoteNotices() (all notices) {
 			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
 	all.add(v.endings(), "Partitions that keep their remote records although tiering is off",
 		"The objects go when every replica is in sync, and has the records on its disk. That needs Highwater with the settings for tiered storage on each replica's broker, "+
-			"and remote.log.delete.on.disable=true. Start or reassign a replica that is down. "+
+			"and remote.log.delete.on.disable=true. Start or reassign a replica that is down. Until then, they aren't compacted, and a downgrade can lose records. "+
 			"To end a wait without that, run highwater delete-records with its offset. That deletes all records below the offset on every replica, also those that the replicas have on their disks.")
 	var offline []string
 	for _, p := range v.Partitions {
@@ -56,9 +56,16 @@ func (v *View) remoteNotices() (all notices) {
 func (v *View) endings() (names []string) {
 	for _, p := range v.Partitions {
 		ofLeader := v.remoteFindings(p, p.Leader)
-		for _, id := range ofLeader.Awaited {
+		awaited := ofLeader.Awaited
+		if len(awaited) == 0 { // the leader may run other software
+			awaited = slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return len(v.remoteFindings(p, id).NotCopiedBack) == 0 })
+		}
+		for _, id := range awaited {
 			why, below := v.whyAwaited(p, id, ofLeader.UploadedEnd)
-			names = append(names, fmt.Sprintf("%v for broker %d (%s; or give up all records below offset %d)", p.ID, id, why, below))
+			if below > 0 { // or the leader doesn't know where the uploads end
+				why += fmt.Sprint("; or give up all records below offset ", below)
+			}
+			names = append(names, fmt.Sprintf("%v for broker %d (%s)", p.ID, id, why))
 		}
 	}
 	return names

@@ -100,6 +100,8 @@ func TestRemoteFindings(t *testing.T) {
 	waits("it can't copy the offsets 50-99: no space", 100)
 	ending.Awaited[0] = 9
 	waits("not in sync", 120)
+	f(tiered.Findings{Awaited: []kafka.BrokerID{1}}, "although tiering is off", "a-0 for broker 1 (it has not confirmed its records)")
+	f(tiered.Findings{NotCopiedBack: offsets}, "although tiering is off", "a-0 for broker 1 (it lacks the offsets 50-99)")
 }
 
 func TestMoveKeepsTheLastCopy(t *testing.T) {

@@ -72,6 +72,8 @@ func TopicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 		log.Compression, log.CompressionLevel = codec.Zstd, t.ZstdLevel
 	}
 	state := pair.Of(image)
+	readsCatalog := c.RemoteLogStorageSystemEnable() && state.Role.Serves()
+	log.Tier.WasOn = log.Tier.Mode != storage.TierOn && readsCatalog && remote.MayHaveEnded(image, topic)
 	if !standby.MayCompact(image, state, topic) {
 		log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
 	}

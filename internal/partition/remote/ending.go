@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -23,21 +24,40 @@ import (
 // ending is the state of a task whose tiering ends. Manager.mu guards it.
 type ending struct {
 	reporting, copying bool
-	awaited            []kafka.BrokerID // only a leader notes them
-	uploadedEnd        kafka.Offset     // or 0, if none are awaited
+	awaited            []kafka.BrokerID // as last logged
 	failure            string           // why copying back has last failed, until a copy succeeds
+	// uploadEpoch is the last partition epoch in which uploads were seen to be on, if sawUploads.
+	uploadEpoch kafka.PartitionEpoch
+	sawUploads  bool
+	reported    bool // a report was written since then
 }
+
+// noteUploadEpochs follows the metadata, so that a replica knows in which epoch its uploads stop.
+func (m *Manager) noteUploadEpochs() {
+	image := m.o.Replicas().Image()
+	m.noted = image
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, t := range m.tasks { // any order
+		p, exists := stateOf(image, t.id)
+		if exists && ModeOf(image, t.id.Topic) == storage.TierOn && !isSet(image, t.id.Topic, copyDisable) {
+			t.ending.uploadEpoch, t.ending.sawUploads, t.ending.reported = p.PartitionEpoch, true, false
+		}
+	}
+}
+
+const copyDisable = "remote.log.copy.disable"
 
 // tendEnding does a round's work for a replica whose uploads have stopped, or have begun again.
 func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 	log := t.replica.Log()
 	log.Tier().UnmarkIfEnded()
-	if _, due := m.dueReport(t); due {
-		m.beginReport(t)
+	if r, due := m.dueReport(t); due {
+		m.beginReport(t, r)
 	}
 	image := m.o.Replicas().Image()
 	p, exists := stateOf(image, t.id)
-	m.noteAwaited(t, image, p)
+	m.noteAwaited(t)
 	if !exists || !log.Tier().Ending() {
 		m.locked(func() { t.ending.failure = "" })
 		return nil
@@ -92,7 +112,8 @@ func (m *Manager) reports(id tiered.Partition) (rs tiered.Reports) {
 // dueReport returns what a replica has to report now, if the catalogue lacks that.
 func (m *Manager) dueReport(t *task) (r tiered.Report, due bool) {
 	// The metadata comes first. A log that is emptied after it gets another partition epoch.
-	p, exists := stateOf(m.o.Replicas().Image(), t.id)
+	image := m.o.Replicas().Image()
+	p, exists := stateOf(image, t.id)
 	log := t.replica.Log()
 	listing, err := m.shardOf(t.id).list(t.id)
 	if err != nil || !exists || t.replica.Stopped() || log.Err() != nil {
@@ -107,6 +128,13 @@ func (m *Manager) dueReport(t *task) (r tiered.Report, due bool) {
 		return r, false
 	}
 	r = tiered.Report{State: tiered.Whole, PartitionEpoch: p.PartitionEpoch, Start: log.LogStartOffset(), LocalStart: log.LocalStartOffset()}
+	r.CopyDisabled = isSet(image, t.id.Topic, copyDisable)
+	m.locked(func() {
+		uploadsStopped := r.CopyDisabled || ModeOf(image, t.id.Topic) != storage.TierOn
+		if uploadsStopped && t.ending.sawUploads && t.ending.uploadEpoch == p.PartitionEpoch {
+			r.Replicas = int16(len(p.Replicas))
+		}
+	})
 	switch {
 	case c.Mode == storage.TierOn:
 		r.State = tiered.Paused
@@ -125,48 +153,74 @@ func lacksUploaded(log *storage.Log, end kafka.Offset) bool {
 }
 
 // beginReport waits for current metadata. With older configs, a broker would withdraw the reports
-// of the others.
-func (m *Manager) beginReport(t *task) {
+// of the others. The first report of a pause goes out at once: an outdated one only keeps records.
+func (m *Manager) beginReport(t *task, due tiered.Report) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t.ending.reporting {
 		return
 	}
 	t.ending.reporting = true
+	atOnce := due.State == tiered.Paused && !t.ending.reported
 	m.deleters.add(func(ctx context.Context) {
 		defer m.locked(func() { t.ending.reporting = false })
-		err := m.o.AwaitMetadata(ctx)
-		if r, due := m.dueReport(t); err == nil && due {
-			record := tiered.ReportRecord(t.id, r)
-			_, err = m.shardOf(t.id).write(ctx, record, record.State)
-			m.Wake()
-		}
-		m.warn("could not report to the catalogue which records this replica has; retrying", t.id, err)
+		m.warn("could not report to the catalogue which records this replica has; retrying", t.id, m.report(ctx, t, atOnce))
 	})
 }
 
-// noteAwaited lets a leader say for which replicas the objects stay.
-func (m *Manager) noteAwaited(t *task, image *metadata.Image, p metadata.Partition) {
-	var awaited []kafka.BrokerID
-	var end kafka.Offset
-	listing, err := m.shardOf(t.id).list(t.id)
-	leads, _ := t.replica.Leads()
-	log := t.replica.Log()
-	off := log.Config().Tier.Mode == storage.TierDeleted || log.Tier().Ending()
-	if off && leads && err == nil && len(listing.Segments) > 0 {
-		rs := m.reports(t.id)
-		awaited = rs.Awaited(listing, p.Replicas, p.PartitionEpoch)
-		if silent := rs.Silent(reporters(image, p)); len(awaited) > 0 && len(silent) > 0 { // the others wait for these
-			awaited = silent
+func (m *Manager) report(ctx context.Context, t *task, atOnce bool) error {
+	if !atOnce {
+		if err := m.o.AwaitMetadata(ctx); err != nil {
+			return err
 		}
 	}
-	if len(awaited) > 0 {
-		end = listing.UploadedEnd()
+	defer m.Wake()
+	r, due := m.dueReport(t)
+	if !due || atOnce && r.State != tiered.Paused {
+		return nil
+	}
+	record := tiered.ReportRecord(t.id, r)
+	_, err := m.shardOf(t.id).write(ctx, record, record.State)
+	m.locked(func() { t.ending.reported = true })
+	return err
+}
+
+// awaited returns the replicas for which the objects of a partition stay, and where its uploads
+// end. Until the catalogue is read, these are all replicas, and the end is 0.
+func (m *Manager) awaited(r *replica.Replica) (ids []kafka.BrokerID, uploadedEnd kafka.Offset) {
+	if log := r.Log(); !log.Config().Tier.WasOn && !log.Tier().Ending() {
+		return nil, 0
+	}
+	image, id := m.o.Replicas().Image(), partitionOf(r.Partition(), r.TopicID())
+	p, _ := stateOf(image, id)
+	listing, err := m.shardOf(id).list(id)
+	if err != nil {
+		return slices.Clone(p.Replicas), 0
+	}
+	rs := m.reports(id)
+	ids = rs.Awaited(listing, p.Replicas, p.PartitionEpoch)
+	if len(ids) == 0 || len(listing.Segments) == 0 {
+		return nil, 0
+	}
+	if silent := rs.Silent(reporters(image, p)); len(silent) > 0 { // the others wait for these
+		ids = silent
+	}
+	return ids, listing.UploadedEnd()
+}
+
+// noteAwaited holds the cleaner for as long as the objects stay, and lets a leader log why they do.
+func (m *Manager) noteAwaited(t *task) {
+	log := t.replica.Log()
+	wasOn := log.Config().Tier.WasOn
+	awaited, _ := m.awaited(t.replica)
+	log.Tier().SetAllWhole(wasOn && len(awaited) == 0)
+	if leads, _ := t.replica.Leads(); !leads {
+		awaited = nil
 	}
 	changed := false
 	m.locked(func() {
 		changed = !slices.Equal(t.ending.awaited, awaited)
-		t.ending.awaited, t.ending.uploadedEnd = awaited, end
+		t.ending.awaited = awaited
 	})
 	if changed && len(awaited) > 0 {
 		m.o.Info("tiering is off; keeping the remote records until these replicas have them", "partition", t.id.String(), "brokers", fmt.Sprint(awaited))
@@ -282,11 +336,18 @@ func (m *Manager) payForCopy(ctx context.Context, k *outlook, n int64) error {
 	}
 }
 
-// endingLocked adds what the end of tiering waits for to the findings of a task.
-func (t *task) endingLocked(f *tiered.Findings) {
-	f.Awaited, f.UploadedEnd = t.ending.awaited, t.ending.uploadedEnd
-	if log := t.replica.Log(); log.Tier().Ending() {
+// addEnding adds what the end of tiering waits for to the findings of a replica. It waits for no
+// round, because a partition must not look healthy right after the switch.
+func (m *Manager) addEnding(r *replica.Replica, f *tiered.Findings) {
+	if leads, _ := r.Leads(); leads {
+		f.Awaited, f.UploadedEnd = m.awaited(r)
+	}
+	if log := r.Log(); log.Tier().Ending() {
 		f.NotCopiedBack = tiered.Ranges{{First: log.LogStartOffset(), Last: log.LocalStartOffset() - 1}}
-		f.CannotCopyBack = t.ending.failure
+		m.locked(func() {
+			if t := m.tasks[r]; t != nil {
+				f.CannotCopyBack = t.ending.failure
+			}
+		})
 	}
 }

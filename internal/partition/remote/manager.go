@@ -62,7 +62,8 @@ type Manager struct {
 	o       Options
 	shards  []*shard
 	woken   atomic.Bool
-	planned time.Time // only Tick uses it
+	planned time.Time       // only Tick uses it
+	noted   *metadata.Image // likewise; see noteUploadEpochs
 
 	copiers, deleters     pool
 	confirmers            pool
@@ -141,6 +142,9 @@ func (m *Manager) Tick() {
 	if !m.o.Replicas().Serving() { // in a pair of clusters, only the primary can use its catalogue
 		return
 	}
+	if m.noted != m.o.Replicas().Image() {
+		m.noteUploadEpochs()
+	}
 	pause := m.o.Config().RemoteLogManagerTaskInterval()
 	if m.woken.Load() || slices.ContainsFunc(m.o.Replicas().Dirs(), func(d *replica.Dir) bool { return d.Space().Full() }) {
 		pause = min(pause, hurriedRound)
@@ -150,7 +154,9 @@ func (m *Manager) Tick() {
 	}
 	m.planned = now
 	m.woken.Store(false)
-	for n, tasks := range m.plan(now) {
+	byShard := m.plan(now)
+	m.noteUploadEpochs() // for the new tasks
+	for n, tasks := range byShard {
 		for _, t := range tasks {
 			m.compareWithStore(t)
 		}
@@ -177,7 +183,7 @@ func (m *Manager) plan(now time.Time) [][]*task {
 	maps.DeleteFunc(m.warned, func(_ string, at time.Time) bool { return now.Sub(at).Abs() > time.Minute })
 	tasks, byShard := map[*replica.Replica]*task{}, make([][]*task, len(m.shards))
 	for _, r := range replicas {
-		if log := r.Log(); log.Tier().On() || log.Config().Tier.Mode == storage.TierDeleted {
+		if log := r.Log(); log.Tier().On() || log.Config().Tier.WasOn || log.Config().Tier.Mode == storage.TierDeleted {
 			t := m.tasks[r]
 			if t == nil {
 				t = &task{replica: r, id: partitionOf(r.Partition(), r.TopicID())}

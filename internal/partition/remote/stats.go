@@ -152,8 +152,14 @@ func (m *Manager) noteSizes(t *task, k *outlook, obsolete []*tiered.Segment, pen
 	s.Computation, s.Incomplete = took, missing < k.LocalStart
 }
 
-// Findings returns what was wrong with a replica's remote records in its last round.
+// Findings returns what is known to be wrong with a replica's remote records.
 func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
+	f := m.roundFindings(r)
+	m.addEnding(r, &f)
+	return f
+}
+
+func (m *Manager) roundFindings(r *replica.Replica) tiered.Findings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.tasks[r]; t != nil {
@@ -161,7 +167,6 @@ func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
 		if t.replica.Log().Tier().On() { // or no round renews them
 			f = t.findings
 		}
-		t.endingLocked(&f)
 		f.Ahead, f.EmptyButStored = t.heldLocked()
 		if failure := t.prefixFailure; m.o.Now().Sub(failure.at).Abs() < keepTime {
 			f.CannotFollow = failure.text

@@ -40,18 +40,29 @@ func (m *Manager) unwanted(image *metadata.Image, p tiered.Partition) bool {
 
 // ModeOf returns what a topic's own configs say about remote storage.
 func ModeOf(image *metadata.Image, topic string) storage.TierMode {
-	set := func(key string) bool {
-		value, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
-		return strings.EqualFold(strings.TrimSpace(value), "true")
-	}
 	switch {
 	case kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadata:
-	case set("remote.storage.enable"):
+	case isSet(image, topic, "remote.storage.enable"):
 		return storage.TierOn
-	case set("remote.log.delete.on.disable"):
+	case isSet(image, topic, "remote.log.delete.on.disable"):
 		return storage.TierDeleted
 	}
 	return storage.TierOff
+}
+
+// MayHaveEnded reports whether the configs of a topic that isn't tiered look as if it has been.
+// Switching tiering off sets one of these keys.
+func MayHaveEnded(image *metadata.Image, topic string) bool {
+	if image.Topic(kafka.RemoteLogMetadata) == nil || kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadata {
+		return false
+	}
+	_, hasKey := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, "remote.storage.enable")
+	return hasKey || isSet(image, topic, "remote.log.delete.on.disable")
+}
+
+func isSet(image *metadata.Image, topic, key string) bool {
+	value, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+	return strings.EqualFold(strings.TrimSpace(value), "true")
 }
 
 func (s *shard) leads() bool {

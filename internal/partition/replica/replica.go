@@ -338,6 +338,7 @@ func (r *Replica) configure(c storage.Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.Log().Config().Tier != c.Tier {
+		r.Log().Tier().SetAllWhole(false)
 		defer r.set.Remote().Wake()
 	}
 	r.Log().SetConfig(c)

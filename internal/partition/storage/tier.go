@@ -29,6 +29,8 @@ type TierConfig struct {
 	LocalBytes   int64         // local.retention.bytes
 	LagTime      time.Duration // remote.copy.lag.ms
 	LagBytes     int64         // remote.copy.lag.bytes
+	// WasOn is set if tiering is off, and only the catalogue can say whether objects are left.
+	WasOn bool
 }
 
 // Copies reports whether segments are uploaded, and local retention applies.

@@ -19,7 +19,12 @@ import (
 type uploadProgress struct {
 	end   atomic.Int64
 	known atomic.Bool // SetUploaded was called
+	// allWhole is set while tiering is off, and no replica needs the objects.
+	allWhole atomic.Bool
 }
+
+// SetAllWhole notes whether all replicas are known to have the uploaded records.
+func (u *uploadProgress) SetAllWhole(whole bool) { u.allWhole.Store(whole) }
 
 // SetUploaded notes where the next upload begins. Nothing is deleted because of it.
 func (u *uploadProgress) SetUploaded(end kafka.Offset) {
@@ -40,8 +45,11 @@ func (t Tier) MayBeUploaded(offset kafka.Offset) bool {
 // mayHaveUploads reports whether remote storage may have any record of the log. Such a log is never
 // compacted, because a key whose tombstone is gone would return from there.
 func (t Tier) mayHaveUploads() bool {
-	return t.HasRemoteOnly() || t.MayBeUploaded(t.log.LocalStartOffset())
+	return t.mayBeCopiedBack() || t.HasRemoteOnly() || t.MayBeUploaded(t.log.LocalStartOffset())
 }
+
+// mayBeCopiedBack reports whether any replica may still take records from the store.
+func (t Tier) mayBeCopiedBack() bool { return t.log.config.Load().Tier.WasOn && !t.allWhole.Load() }
 
 // Uploaded returns the last value of SetUploaded, or 0 if the log isn't tiered.
 func (t Tier) Uploaded() kafka.Offset {

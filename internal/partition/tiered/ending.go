@@ -11,9 +11,15 @@ package tiered
 //  3. Each replica copies back what it lacks from the log start on.
 //  4. The objects go when every replica has reported that it is whole.
 //
+// An operator who pauses the uploads first relies on the records that a leader has had since. Its
+// disk may be gone before it can report. So after a pause, step 2 gives up nothing unless the
+// reports cover all disks: each replica has reported in the partition epoch in which the uploads
+// stopped.
+//
 // Any change of the leader, the ISR, the replicas or their directories raises the partition epoch,
 // so step 4 takes only reports from the current one. When uploads resume, the reports are withdrawn
-// before a disk drops a record.
+// before a disk drops a record. No replica is compacted while step 4 waits, because a copy from the
+// store would bring back the keys whose tombstones are gone.
 //
 // The controller switches tiering off only while all brokers keep to these steps. Reporters has the
 // rule for those that come later.
@@ -31,6 +37,10 @@ type Report struct {
 	State             ReportState
 	PartitionEpoch    kafka.PartitionEpoch
 	Start, LocalStart kafka.Offset
+	// Replicas is the number of the partition's replicas. It is 0 unless the broker has seen the
+	// uploads stop in this partition epoch.
+	Replicas     int16
+	CopyDisabled bool // the topic has remote.log.copy.disable=true
 }
 
 // ReportState is stored in the catalogue.
@@ -57,6 +67,8 @@ func ReportRecord(p Partition, r Report) Segment {
 type Reports struct {
 	of     map[kafka.BrokerID]Report
 	lowest kafka.Offset // of all local starts that were reported
+	// paused is set once a report has had CopyDisabled, and complete once they cover all disks.
+	paused, complete bool
 }
 
 // Reports returns the reports about a partition.
@@ -77,12 +89,38 @@ func (c *Catalog) applyReport(r *Record) {
 		e.reports = Reports{}
 		return
 	}
-	next := Reports{map[kafka.BrokerID]Report{}, report.LocalStart}
+	next := Reports{of: map[kafka.BrokerID]Report{}, lowest: report.LocalStart}
 	if e.reports.Any() {
-		next = Reports{maps.Clone(e.reports.of), min(e.reports.lowest, report.LocalStart)}
+		next = e.reports
+		next.of, next.lowest = maps.Clone(e.reports.of), min(e.reports.lowest, report.LocalStart)
 	}
 	next.of[r.Broker] = report
+	next.paused = next.paused || report.CopyDisabled
+	next.complete = next.complete || next.allSawStop(report.PartitionEpoch)
 	e.reports = next
+}
+
+// sawStop reports whether a report is about a disk as it was when the uploads stopped in an epoch.
+func (r Report) sawStop(epoch kafka.PartitionEpoch) bool {
+	return r.Replicas > 0 && r.PartitionEpoch == epoch
+}
+
+func (rs Reports) allSawStop(epoch kafka.PartitionEpoch) bool {
+	var seen, all int16
+	for _, r := range rs.of { // any order
+		if r.sawStop(epoch) {
+			seen, all = seen+1, r.Replicas
+		}
+	}
+	return seen > 0 && seen == all
+}
+
+// keptFrom returns the offset below which step 2 gives the records up.
+func (rs Reports) keptFrom() kafka.Offset {
+	if rs.paused && !rs.complete {
+		return 0
+	}
+	return rs.lowest
 }
 
 // Any reports whether there are any.
@@ -94,7 +132,8 @@ func (rs Reports) Lacks(id kafka.BrokerID, now Report) bool {
 	case Uploading:
 		return rs.Any()
 	case Paused:
-		return !rs.Any() || now.LocalStart < rs.lowest || old.State > Paused
+		uncounted := now.Replicas > 0 && !old.sawStop(now.PartitionEpoch)
+		return old.State != Paused || now.LocalStart < rs.lowest || uncounted
 	case Lacking:
 		return old.State != Lacking || now.LocalStart < rs.lowest || now.Start > old.Start
 	default:
@@ -173,8 +212,8 @@ const (
 func (v *View) NextEndStep(m Marks, rs Reports, replicas []kafka.BrokerID, epoch kafka.PartitionEpoch) (EndStep, kafka.Offset) {
 	allReported := len(rs.Silent(replicas)) == 0
 	switch {
-	case allReported && rs.lowest > m.Start:
-		return MoveStart, min(rs.lowest, m.LocalStart)
+	case allReported && rs.keptFrom() > m.Start:
+		return MoveStart, min(rs.keptFrom(), m.LocalStart)
 	case len(v.Within(m.Start, m.LocalStart)) == 0: // Kafka deletes the objects without waiting
 		return AskReplicas, m.Start
 	case !allReported:

@@ -109,6 +109,8 @@ func TestTieredGuides(t *testing.T) {
 	c.configure(1, properties...)
 	c.start(1)
 
+	// A broker that hasn't seen the uploads stop would keep all records.
+	c.await("highwater get-offsets --topic clicks --time latest-tiered | grep 'clicks:0:[0-9]'")
 	page = c.page("operations/tiered-storage/stop")
 	page.Once("copy.disable")
 	page.Await("earliest", shows("clicks:0:0"))
