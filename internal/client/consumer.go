@@ -18,6 +18,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // Subscription selects the topics or partitions that a consumer reads.
@@ -40,6 +41,7 @@ type Consumer struct {
 	AutoCommit bool // whether the consumer commits the offsets of the records it has read
 	Log        *Log
 	hook       *connectionHook
+	budget     pollBudget
 	failed     error // why the broker rejects this client; Poll returns it
 	Ready      []*kgo.Record
 	MaxRecords int // Poll returns at most this many records; 0 means no limit
@@ -121,7 +123,7 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	}
 	var requests context.Context
 	requests, c.abort = context.WithCancelCause(context.Background())
-	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c))
+	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c, &c.budget), kgo.WithDecompressor(&c.budget))
 	if c.Client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fail(err)
 	}
@@ -380,6 +382,7 @@ func (c *Consumer) Poll(ctx context.Context, timeout time.Duration) error {
 		}
 		c.Client.AllowRebalance()
 		fetches := c.Client.PollRecords(ctx, c.MaxRecords)
+		c.budget.Reset(c.Client.BufferedFetchBytes() + c.Client.BufferedFetchRecords()*RecordOverhead)
 		c.failed = noOffset(fetches)
 		if c.failed != nil {
 			return c.failed
@@ -437,6 +440,9 @@ var damaged = regexp.MustCompile(`does not match (calculated crc|read length)|in
 // pollError returns the exception that the Java client throws for a partition's error, or nil if
 // the Java client keeps retrying.
 func pollError(f kgo.FetchError) error {
+	if record.ExceedsMemory(f.Err) {
+		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: fmt.Sprintf("Cannot read the next record from %s-%d: %v", f.Topic, f.Partition, f.Err)}
+	}
 	var k *fkerr.Error
 	if !errors.As(f.Err, &k) {
 		var loss *kgo.ErrDataLoss

@@ -46,11 +46,10 @@ func shareBackoff(failures int) time.Duration {
 type ShareConsumer struct {
 	Config *clientconf.Config
 
-	client       *kgo.Client
-	hook         *connectionHook
-	member       *shareMember
-	allowance    *Allowance
-	decompressor kgo.Decompressor
+	client    *kgo.Client
+	hook      *connectionHook
+	member    *shareMember
+	allowance *Allowance
 
 	// life ends all requests. Each has a goroutine, which sends the handling of its response to
 	// answers. So only the caller's goroutine changes the fields below.
@@ -92,7 +91,7 @@ func NewShareConsumer(ctx context.Context, log io.Writer, props []Property, topi
 		return nil, constructionError(failure, Exception("InvalidGroupIdException", "You must provide a valid group.id in the consumer configuration."))
 	}
 	c := &ShareConsumer{
-		Config: conf, hook: newHook(conf, NewLog(log)), allowance: allowance, decompressor: kgo.DefaultDecompressor(),
+		Config: conf, hook: newHook(conf, NewLog(log)), allowance: allowance,
 		answers: make(chan func()), lookup: leaderLookup{needed: true}, byBroker: map[int32]*shareSession{}, refusals: map[int32]error{},
 	}
 	opts = append(opts, sharedOptions(c.hook)...)
@@ -322,6 +321,7 @@ func (c *ShareConsumer) fetch(free int64, wait time.Duration) {
 	o := kgo.ProcessFetchPartitionOpts{Topic: c.member.topic, DisableCRCValidation: !c.Config.Bool("check.crcs")}
 	c.start(longestShareWait, func(ctx context.Context) func() {
 		var parts []fetchedPartition
+		var budget responseBudget
 		resp, err := req.RequestWith(ctx, s.broker)
 		if err == nil {
 			err = fkerr.ErrorForCode(resp.ErrorCode)
@@ -329,7 +329,7 @@ func (c *ShareConsumer) fetch(free int64, wait time.Duration) {
 				for _, p := range t.Partitions {
 					f := fetchedPartition{sharePartition: sharePartition{t.TopicID, p.Partition}, ackErr: fkerr.ErrorForCode(p.AcknowledgeErrorCode)}
 					o.Partition = p.Partition
-					f.decode(s, o, c.decompressor, &p)
+					f.decode(s, o, &budget, &p)
 					parts = append(parts, f)
 				}
 			}

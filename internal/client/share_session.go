@@ -155,10 +155,14 @@ type fetchedPartition struct {
 
 // decode keeps the acquired records of the batches. An acquired offset is only a gap if it lies in
 // the part that could be read, because the broker never delivers a gap again.
-func (f *fetchedPartition) decode(s *shareSession, o kgo.ProcessFetchPartitionOpts, d kgo.Decompressor, p *kmsg.ShareFetchResponseTopicPartition) {
+func (f *fetchedPartition) decode(s *shareSession, o kgo.ProcessFetchPartitionOpts, d *responseBudget, p *kmsg.ShareFetchResponseTopicPartition) {
 	raw := kmsg.FetchResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode, RecordBatches: p.Records}
-	read, end := kgo.ProcessFetchPartition(o, &raw, d, func(b kgo.FetchBatchMetrics) { f.largest = max(f.largest, b.NumRecords) })
-	f.records, f.err = read.Records[:0], read.Err
+	read, end := kgo.ProcessFetchPartition(o, &raw, d, func(b kgo.FetchBatchMetrics) {
+		f.largest = max(f.largest, b.NumRecords)
+		d.OnFetchBatchRead(kgo.BrokerMetadata{}, o.Topic, o.Partition, b)
+	})
+	f.records, f.err = read.Records[:0], cmp.Or(read.Err, d.refusal)
+	d.refusal = nil
 	rest := read.Records
 	for _, r := range p.AcquiredRecords {
 		a, next := &acquisition{context.Background(), s, f.sharePartition, r.DeliveryCount}, r.FirstOffset

@@ -137,7 +137,7 @@ type TooLargeForMemory struct {
 }
 
 func (e TooLargeForMemory) Error() string {
-	return fmt.Sprintf("%s has more than %d bytes, which is too much for the memory of this process", e.What, e.Limit)
+	return fmt.Sprintf("%s has more than %d bytes, which is too much for the memory of this process; give it more memory", e.What, e.Limit)
 }
 
 // Unwrap returns the error for the client.

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
 )
 
@@ -17,21 +18,14 @@ import (
 // fetches shrink until that is rare.
 type budget struct {
 	share        int64 // bytes in one round
-	decompressed atomic.Int64
+	decompressed client.Budget
 	refused      atomic.Bool
 
 	// fetchBytes is the current size of a fetch, up to the configured one.
 	fetchBytes, mostBytes, partitionBytes int32
 }
 
-// errOverBudget is the error of a partition whose next batch has to wait for the next round.
-var errOverBudget = errors.New("the round has enough records")
-
-const (
-	// recordOverhead is about what franz-go and a chunk keep for each record.
-	recordOverhead = 300
-	leastFetch     = 16 << 10
-)
+const leastFetch = 16 << 10
 
 // newBudget returns a budget in which the round being written and the next one take about half of
 // buffer.memory. The producer's copy and the garbage take the rest.
@@ -43,19 +37,17 @@ func newBudget(consumer, producer *clientconf.Config) *budget {
 
 // Decompress implements kgo.Decompressor. It never refuses the first batch of a round.
 func (b *budget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
-	if b.decompressed.Load() > b.share {
+	out, err := b.decompressed.Decompress(b.share, src, codec)
+	if errors.Is(err, client.ErrOverBudget) {
 		b.refused.Store(true)
-		return nil, errOverBudget
 	}
-	out, err := decompressor.Decompress(src, codec)
-	b.decompressed.Add(int64(len(out)))
 	return out, err
 }
 
 // nextRound starts a new share, and fits the fetches to the weight of the round that was just
 // polled.
 func (b *budget) nextRound(consumer *kgo.Client, chunks []*chunk) {
-	b.decompressed.Store(0)
+	b.decompressed.Reset(0)
 	var weight int64
 	for _, c := range chunks {
 		weight += c.weight

@@ -142,7 +142,7 @@ func (p *probe) answer(fetched kmsg.FetchResponseTopicPartition) {
 	if b := fetched.RecordBatches; len(b) > prefix {
 		fetched.RecordBatches = b[:min(int64(len(b)), prefix+int64(binary.BigEndian.Uint32(b[8:])))]
 	}
-	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: p.offset}, &fetched, decompressor, nil)
+	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: p.offset}, &fetched, client.Decompressor, nil)
 	switch p.answered, p.err = got.Err != nil || next > p.offset, got.Err; {
 	case errors.Is(got.Err, fkerr.TopicAuthorizationFailed):
 		p.err = fmt.Errorf("%w: %w", mirror.ErrUnreadable, got.Err)

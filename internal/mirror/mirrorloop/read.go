@@ -24,7 +24,7 @@ import (
 // It fetches by itself, because a consumer can't tell that it has reached an offset if the log ends
 // with aborted records or with batches that compaction has emptied.
 func (c *cluster) read(ctx context.Context, spans map[kafka.TopicPartition]span, committed bool, each func(kafka.TopicPartition, *kgo.Record) bool) error {
-	r := reader{c, spans, maps.Clone(spans), committed, each, -1, decompressor}
+	r := reader{c, spans, maps.Clone(spans), committed, each, -1, client.Decompressor}
 	var topics map[string]topicInfo
 	for {
 		maps.DeleteFunc(r.open, func(tp kafka.TopicPartition, _ span) bool { return spans[tp].start >= spans[tp].end })
@@ -113,7 +113,7 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 			s := r.spans[tp]
 			opts.Partition, opts.Offset = p.Partition, s.start
 			got, next := kgo.ProcessFetchPartition(opts, &t.Partitions[i], r.decompressor, nil)
-			if failed := got.Err != nil && !errors.Is(got.Err, errOverBudget); failed && len(got.Records) > 0 {
+			if failed := got.Err != nil && !errors.Is(got.Err, client.ErrOverBudget); failed && len(got.Records) > 0 {
 				next = got.Records[len(got.Records)-1].Offset + 1 // the next fetch reports the error
 			} else if failed {
 				if (p.ErrorCode == 0 || p.ErrorCode == fkerr.CorruptMessage.Code) && !record.ExceedsMemory(got.Err) {

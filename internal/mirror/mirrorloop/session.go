@@ -443,7 +443,7 @@ func (s *session) accept(t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk
 }
 
 func (s *session) fetchFailed(p *partition, err error) error {
-	if err == nil || errors.Is(err, errOverBudget) {
+	if err == nil || errors.Is(err, client.ErrOverBudget) {
 		return nil
 	}
 	switch mirror.FetchFailed(ownError(err)) {

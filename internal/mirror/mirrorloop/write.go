@@ -10,6 +10,7 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
 )
@@ -44,7 +45,7 @@ func newChunk(p *partition, fetched []*kgo.Record) *chunk {
 			r.Recycle()
 			continue
 		}
-		r.Topic, c.weight = p.remote, c.weight+int64(recordSize(r)+recordOverhead)
+		r.Topic, c.weight = p.remote, c.weight+int64(recordSize(r)+client.RecordOverhead)
 		c.records, c.origins = append(c.records, r), append(c.origins, c.last)
 	}
 	return c

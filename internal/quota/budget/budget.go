@@ -113,7 +113,7 @@ type Unpacking struct {
 const (
 	windowPart    = 3
 	heldPart      = 16
-	toolHeldPart  = 8
+	toolHeldPart  = 6
 	perTurn       = 128 << 20 // of the machine's memory
 	unknownMemory = 512 << 20
 

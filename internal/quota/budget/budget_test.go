@@ -168,6 +168,6 @@ func TestUnpackingFollowsTheMemory(t *testing.T) {
 	f(UnpackingOf(Machine{384 << 20, 64}), "128 24 3")
 	f(UnpackingOf(Machine{512 << 20, 2}), "128 32 4")
 	f(UnpackingOf(Machine{128 << 30, 64}), "128 2047 128")
-	f(UnpackingOfTool(Machine{512 << 20, 2}), "128 64 0")
-	f(UnpackingOfTool(Machine{0, 2}), "128 1024 0")
+	f(UnpackingOfTool(Machine{512 << 20, 2}), "128 85 0")
+	f(UnpackingOfTool(Machine{0, 2}), "128 1365 0")
 }
