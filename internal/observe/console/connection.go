@@ -74,6 +74,8 @@ type layout struct {
 	links   map[int32]*kgo.Broker
 	leaders map[kafka.TopicPartition]int32
 	topics  []kmsg.MetadataResponseTopic
+
+	noteOmitted func(note string) // gets those notes of read that name records; may be nil
 }
 
 // layout describes the named topics, or all if topics is nil.
@@ -91,7 +93,7 @@ func (k *connection) layout(topics []string) (*layout, error) {
 		return nil, err
 	}
 	resp := r.(*kmsg.MetadataResponse)
-	l := &layout{k, map[int32]*kgo.Broker{}, map[kafka.TopicPartition]int32{}, resp.Topics}
+	l := &layout{connection: k, links: map[int32]*kgo.Broker{}, leaders: map[kafka.TopicPartition]int32{}, topics: resp.Topics}
 	for _, b := range resp.Brokers {
 		if l.links[b.NodeID], err = k.LinkTo(client.JoinAddress(b.Host, b.Port)); err != nil {
 			return nil, err

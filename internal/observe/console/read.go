@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -25,6 +26,9 @@ const (
 
 // The isolation levels of Fetch.
 const readUncommitted, readCommitted = 0, 1
+
+// errNotShown is part of the error for records that a span has passed over.
+var errNotShown = errors.New("not shown")
 
 // span is the offsets of a partition that remain to be read.
 type span struct{ next, end int64 }
@@ -66,6 +70,9 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 			}
 			if failed != nil {
 				notes = append(notes, fmt.Sprintf("%s: %v", key, failed))
+			}
+			if errors.Is(failed, errNotShown) && l.noteOmitted != nil {
+				l.noteOmitted(notes[len(notes)-1])
 			}
 			if s.next >= s.end || p.ErrorCode != 0 {
 				delete(spans, key)
@@ -142,7 +149,7 @@ func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) b
 			return fmt.Errorf("the batch at offset %d is damaged: %w", s.next, err)
 		}
 		if err = s.advanceIn(b, take); err != nil {
-			err = fmt.Errorf("offsets %d to %d are not shown: %w", s.next, b.LastOffset(), err)
+			err = fmt.Errorf("offsets %d to %d are %w: %w", s.next, b.LastOffset(), errNotShown, err)
 		}
 		batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end))
 		if err != nil {
@@ -171,7 +178,9 @@ func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record)
 		}
 		s.next = max(s.next, int64(r.Offset)+1)
 	}
-	if reader.Err() != nil { // the checksum was right
+	if record.ExceedsMemory(reader.Err()) {
+		return reader.Err()
+	} else if reader.Err() != nil { // the checksum was right
 		return fmt.Errorf("the console reads no compressed record of more than %d MB, and the next one is too large or not valid", maxRecordBytes>>20)
 	}
 	return nil

@@ -26,6 +26,7 @@ const (
 	valueBytes     = 16 << 10 // that a page shows
 	keyBytes       = 1 << 10  // likewise, also of a header
 	mostHeaders    = 20
+	mostOmitted    = 5 // notes that a live stream repeats
 )
 
 // messagesPage has a page of records. In a live stream, it has only the new ones.
@@ -107,6 +108,9 @@ type browser struct {
 	offsets      map[int32]int64
 
 	sent map[int32]int64 // where a live stream continues
+	// omitted has the latest notes on records that a live stream has passed over. Each reading
+	// replaces the page's notes, so they would otherwise vanish after a second.
+	omitted []string
 }
 
 // messagesView takes the parameters topic and partition, and one of time, offset and offsets.
@@ -138,6 +142,10 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 		keys = keys[b.partition : b.partition+1]
 	} else if len(keys) > mostPartitions {
 		keys, page.Notes = keys[:mostPartitions], append(page.Notes, fmt.Sprintf("These are the first %d partitions. Choose a partition to see another one.", mostPartitions))
+	}
+	if b.live() {
+		page.Notes = append(page.Notes, b.omitted...)
+		l.noteOmitted = func(note string) { b.omitted = append(b.omitted[max(len(b.omitted)+1-mostOmitted, 0):], note) }
 	}
 	each := min(max(4*pageRecords/max(len(keys), 1), 5), pageRecords)
 	spans, rounds := b.spans(l, keys, int64(each), page), fetchRounds
