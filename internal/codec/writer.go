@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math/bits"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
@@ -18,8 +19,10 @@ type Writer struct {
 	stream io.WriteCloser // for gzip and zstd
 }
 
-// NewWriter returns a Writer. level is as for Compress.
-func NewWriter(t Type, level int) (w *Writer, err error) {
+// NewWriter returns a Writer. level is as for Compress. If the data comes from a compressed
+// original, which a Reader has open, the Writer looks as far back for repetitions as that does,
+// within the Limits. Otherwise original is nil.
+func NewWriter(t Type, level int, original []byte) (w *Writer, err error) {
 	if level, err = actualLevel(t, level); err != nil {
 		return nil, err
 	}
@@ -33,11 +36,30 @@ func NewWriter(t Type, level int) (w *Writer, err error) {
 	case LZ4:
 		w.out.Write(lz4Header[:])
 	case Zstd:
-		w.stream, err = zstd.NewWriter(&w.out, zstdOptions(level)...)
+		w.stream, err = zstd.NewWriter(&w.out, append(zstdOptions(level), zstdWindowLike(original)...)...)
 	default:
 		err = fmt.Errorf("unknown compression type id: %d", int8(t))
 	}
 	return w, err
+}
+
+// zstdWindowLike returns the options for the window of other data, if that is a large one. The turn
+// of its Reader covers the memory. The encoder takes twice the window, because with less it would
+// move the whole window for each block.
+func zstdWindowLike(original []byte) []zstd.EOption {
+	var h zstd.Header
+	if h.Decode(original) != nil {
+		return nil
+	}
+	window := h.WindowSize
+	if h.SingleSegment {
+		window = h.FrameContentSize
+	}
+	window = min(window, uint64(CurrentLimits().Held/2), MaxWindow)
+	if window < 2*freeBytes {
+		return nil
+	}
+	return []zstd.EOption{zstd.WithWindowSize(1 << (bits.Len64(window) - 1)), zstd.WithLowerEncoderMem(false)}
 }
 
 // Add compresses the next piece. Pieces should be large, because each one ends a block.

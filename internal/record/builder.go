@@ -87,6 +87,8 @@ type Builder struct {
 	// After Spill, packed has the records before those in records. spilled is their encoded size.
 	packed  *codec.Writer
 	spilled int
+
+	original []byte // the compressed records that are being filtered, or nil
 }
 
 // NewBuilder returns a Builder for one batch. Call Reset to build another one.
@@ -208,7 +210,7 @@ func (b *Builder) Spill(limit int) error {
 		return b.err
 	}
 	if b.packed == nil {
-		b.packed, b.err = codec.NewWriter(b.o.Codec, b.o.Level)
+		b.packed, b.err = codec.NewWriter(b.o.Codec, b.o.Level, b.original)
 	}
 	if b.err == nil {
 		b.err = b.packed.Add(b.records)

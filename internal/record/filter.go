@@ -20,9 +20,13 @@ type FilterOptions struct {
 
 	// DeleteHorizon (ms) is set in a batch that has none yet if the batch retains a tombstone or
 	// LoneMarker is set. LoneMarker means that the batch contains a transaction marker and that
-	// nothing else is left of its transaction.
+	// nothing else is left of its transaction. NoTimestamp sets no horizon.
 	DeleteHorizon int64
 	LoneMarker    bool
+}
+
+func (o *FilterOptions) setsHorizon(b Batch, tombstones bool) bool {
+	return (tombstones || o.LoneMarker) && !b.HasDeleteHorizon() && o.DeleteHorizon != NoTimestamp
 }
 
 // Filtered describes the result of AppendTo. Read and Kept are numbers of records.
@@ -126,7 +130,7 @@ func (f *Filter) AppendTo(dst []byte, b Batch, o *FilterOptions, keep func(offse
 		return dst, r, stillRemaining()
 	}
 	r.Kept = len(f.kept)
-	horizon := (tombstones || o.LoneMarker) && !b.HasDeleteHorizon()
+	horizon := o.setsHorizon(b, tombstones)
 	if r.Kept == 0 || r.Kept == r.Read && !horizon {
 		return f.end(dst, b, o, r, r.Kept > 0)
 	}
@@ -188,7 +192,8 @@ func (f *Filter) payload(b Batch) (p []byte, whole bool, err error) {
 // end writes a batch of which all or none of the records are retained.
 func (f *Filter) end(dst []byte, b Batch, o *FilterOptions, r Filtered, all bool) ([]byte, Filtered, error) {
 	if all {
-		return f.copy(dst, b, r)
+		dst, r = Unfiltered(dst, b, r.Read)
+		return dst, r, nil
 	}
 	if !o.KeepEmpty {
 		return dst, r, nil
@@ -205,9 +210,9 @@ func (f *Filter) end(dst []byte, b Batch, o *FilterOptions, r Filtered, all bool
 	return f.build(dst, r)
 }
 
-func (f *Filter) copy(dst []byte, b Batch, r Filtered) ([]byte, Filtered, error) {
-	r.Size, r.LastOffset, r.MaxTimestamp = len(b), b.LastOffset(), b.MaxTimestamp()
-	return append(dst, b...), r, nil
+// Unfiltered appends b to dst as it is. records is the number of its records.
+func Unfiltered(dst []byte, b Batch, records int) ([]byte, Filtered) {
+	return append(dst, b...), Filtered{Read: records, Kept: records, Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}
 }
 
 func (f *Filter) build(dst []byte, r Filtered) ([]byte, Filtered, error) {
@@ -259,7 +264,7 @@ func (f *Filter) inTwoPasses(dst []byte, b Batch, o *FilterOptions, keep func(of
 		return dst, out, err
 	}
 	legacy := b.Magic() < 2
-	horizon := (tombstones || o.LoneMarker) && !b.HasDeleteHorizon()
+	horizon := o.setsHorizon(b, tombstones)
 	if out.Kept == 0 || out.Kept == out.Read && !horizon && !legacy {
 		return f.end(dst, b, o, out, out.Kept > 0)
 	}
@@ -271,7 +276,10 @@ func (f *Filter) inTwoPasses(dst []byte, b Batch, o *FilterOptions, keep func(of
 		options.DeleteHorizon = o.DeleteHorizon
 	}
 	f.builder.Reset(options)
-	defer func() { f.builder.packed = nil }()
+	if !legacy {
+		f.builder.original = b.Payload()
+	}
+	defer func() { f.builder.packed, f.builder.original = nil, nil }()
 	if err := f.copyKept(b, out.Read); err != nil {
 		return dst, out, err
 	}

@@ -1,6 +1,7 @@
 package compaction
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -34,6 +35,11 @@ import (
 //
 // Two batches are retained even if they become empty: the last batch of each active producer, for
 // its sequence numbers, and the last batch of the cleaned range, to preserve the log's end offset.
+//
+// A batch is passed over if the memory is too small to rewrite it. It keeps its outdated records,
+// which must not outlive their tombstones. So the rest of that clean removes outdated records as
+// usual, but removes no tombstone and sets no horizon. The dirty section stays dirty, so each
+// further clean finds the same records outdated, and either removes them or does likewise.
 
 // ErrAborted is returned if a clean was stopped because the log was truncated or closed, or
 // because Pace returned an error. Only groups that had already been completed are changed.
@@ -80,6 +86,7 @@ type cleaning struct {
 	tombFrom    int64
 	legacy      bool // keep the tombstones of magic 0 and 1 in this segment
 	current     record.Batch
+	passedOver  error // why the first batch that was passed over couldn't be rewritten
 }
 
 // Stats describes the result of a clean.
@@ -118,7 +125,8 @@ func (c *Cleaner) Release() {
 //
 //   - A *CorruptError, or a corruption error of package record, means that the log can't be cleaned
 //     until it is repaired.
-//   - After record.TooLargeForMemory the log is intact, but needs a larger machine.
+//   - After record.TooLargeForMemory the log is intact, but needs a larger machine. It may be
+//     partly compacted, and further cleans may remove more.
 //   - ErrFailed indicates that the log's disk failed.
 //   - After ErrAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (Stats, error) {
@@ -202,7 +210,7 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 			return 0, err
 		}
 	}
-	return end, nil
+	return end, c.passedOver
 }
 
 // legacyHorizon returns a timestamp in ms. Tombstones of magic 0 and 1 are removed if their segment
@@ -317,10 +325,10 @@ func (c *Cleaner) mapBatch(s *segment.Segment, b record.Batch, pos int64, from k
 }
 
 // unreadable returns the error for a batch whose records can't be read or rewritten. The clean must
-// not go on past it: it would later drop the tombstones of values that the batch still has.
+// not succeed: a later one would drop the tombstones of values that the batch still has.
 func unreadable(s *segment.Segment, b record.Batch, pos int64, err error) error {
 	if record.ExceedsMemory(err) {
-		return fmt.Errorf("batch at offset %d: %w; give the broker more memory", b.BaseOffset(), err)
+		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	return logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 }
@@ -404,7 +412,7 @@ func (c *Cleaner) keepRecord(offset kafka.Offset, key []byte, tombstone bool) bo
 	if offset < c.keys.get(key) {
 		return false
 	}
-	if !tombstone {
+	if !tombstone || c.passedOver != nil {
 		return true
 	}
 	if c.current.Magic() < 2 {
@@ -456,6 +464,9 @@ func (c *Cleaner) cleanGroup(group []*segment.Segment) error {
 // cleanBatch writes the retained part of a batch.
 func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Batch, pos int64) error {
 	o := record.FilterOptions{DeleteHorizon: c.now + c.log.Config().DeleteRetention.Milliseconds()}
+	if c.passedOver != nil {
+		o.DeleteHorizon = record.NoTimestamp
+	}
 	if b.Control() {
 		facts, err := producer.FactsOf(b, pos)
 		if err != nil {
@@ -481,6 +492,11 @@ func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Bat
 	o.KeepEmpty = o.KeepEmpty || b.NextOffset() == c.uncleanable
 	c.current = b
 	out, r, err := c.filter.AppendTo(c.out, b, &o, c.keep)
+	if record.ExceedsMemory(err) {
+		c.passedOver = cmp.Or(c.passedOver, unreadable(s, b, pos, err))
+		out, r = record.Unfiltered(c.out, b, r.Read)
+		err = nil
+	}
 	c.out = out
 	c.stats.Read += int64(len(b))
 	c.stats.RecordsRead += int64(r.Read)

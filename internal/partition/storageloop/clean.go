@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -50,7 +51,8 @@ func (o *CleanerOptions) setDefaults() {
 }
 
 // Uncleanable is a log no longer compacted because its content caused an error. Compaction is
-// retried after a restart, or when SetCleaner changes the configuration.
+// retried after a restart, when SetCleaner changes the configuration, and after noMemoryBackoff if
+// memory was lacking.
 type Uncleanable struct {
 	Partition kafka.TopicPartition
 	Dir       *storage.Dir
@@ -92,7 +94,7 @@ type cleaners struct {
 	threads sync.WaitGroup
 	busy    map[*storage.Log]bool
 	aside   map[*storage.Log]error
-	// postponed contains the logs that couldn't be cleaned because their disk was full, and when to
+	// postponed contains the logs that couldn't be cleaned for lack of space or memory, and when to
 	// retry them.
 	postponed map[*storage.Log]time.Time
 	last      map[int]lastClean // by thread id
@@ -107,6 +109,10 @@ type lastClean struct {
 // noSpaceBackoff is the delay before a log is retried after its disk was full. The value is a
 // guess.
 const noSpaceBackoff = time.Minute
+
+// noMemoryBackoff is the same for a log with a batch that is too large for the memory. Such a log
+// stays dirty, so each attempt rewrites all of it. The value is a guess.
+const noMemoryBackoff = time.Hour
 
 // SetCleaner changes the configuration of compaction and waits until the old threads have exited.
 // As in Kafka, it aborts cleans in progress. Logs that were set aside are retried.
@@ -256,6 +262,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, o CleanerOpti
 	delete(c.busy, log)
 	if err == nil {
 		c.last[id] = lastClean{stats, took}
+		delete(c.aside, log)
 		c.state.Cleans++
 		c.state.Bytes += stats.MapRead + stats.Read + stats.Written
 	}
@@ -275,6 +282,11 @@ func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, o CleanerOpti
 		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
 		c.mu.Lock()
 		c.postponed[log] = time.Now().Add(max(o.Backoff, noSpaceBackoff))
+		c.mu.Unlock()
+	case record.ExceedsMemory(err):
+		l.o.Log.Warn("could not fully compact log; trying again in an hour", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
+		c.mu.Lock()
+		c.aside[log], c.postponed[log] = err, time.Now().Add(noMemoryBackoff)
 		c.mu.Unlock()
 	default:
 		l.setAside(log, err)
@@ -355,7 +367,8 @@ func (l *Loop) pickFilthiest(now time.Time, allowed func(*storage.Log) bool) (*s
 func (c *cleaners) leave(log *storage.Log, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.busy[log] || c.aside[log] != nil || now.Before(c.postponed[log])
+	forGood := c.aside[log] != nil && !record.ExceedsMemory(c.aside[log])
+	return c.busy[log] || forGood || now.Before(c.postponed[log])
 }
 
 // CleanerState returns the current state of compaction.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math/rand/v2"
 	"runtime"
 	"testing"
 
@@ -110,4 +111,35 @@ func (p Packing) appendMessage(dst []byte, offset, ms int64, c codec.Type, e Ent
 func (p Packing) Bomb(t testing.TB, ms int64) record.Batch {
 	t.Helper()
 	return p.Pack(t, ms, Entry{Key: []byte("before"), Value: []byte("1")}, Entry{Key: []byte("huge"), Value: make([]byte, Huge)}, Entry{Key: []byte("after"), Value: []byte("3")})
+}
+
+// Growing returns a zstd batch of 1 MB. After first, it has records with the keys "r0" to "r7",
+// which repeat each other from far apart. It is too large to rewrite after SmallMemory, and must
+// be built before that.
+func Growing(t testing.TB, ms int64, first Entry) record.Batch {
+	t.Helper()
+	value, entries := make([]byte, 3<<20), []Entry{first}
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value[:900_000])
+	for i := range 8 {
+		entries = append(entries, Entry{Key: fmt.Appendf(nil, "r%d", i), Value: value})
+	}
+	plain := Packing{Magic: 2}.Pack(t, ms, entries...)
+	const frameWith8MiB = "\x28\xb5\x2f\xfd\x00\x68"
+	w, err := codec.NewWriter(codec.Zstd, codec.DefaultLevel, []byte(frameWith8MiB))
+	if err == nil {
+		err = w.Add(plain.Payload())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	payload, err := w.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const posLength, posCodec = 8, 22
+	b := append(plain[:record.HeaderSize:record.HeaderSize], payload...)
+	binary.BigEndian.PutUint32(b[posLength:], uint32(len(b)-record.LogOverhead))
+	b[posCodec] |= byte(codec.Zstd)
+	b.SetCRC()
+	return b
 }
