@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -137,6 +138,9 @@ func decompressLarge(src []byte, c kgo.CompressionCodecType, limit int) ([]byte,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if size > limit/2 {
+		runtime.GC() // the collector can't keep up with steps of this size
 	}
 	out := make([]byte, 0, size)
 	err = eachPiece(src, c, func(p []byte) bool {

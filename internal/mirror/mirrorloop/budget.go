@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // budget bounds the memory of fetched records. fetch.max.bytes alone doesn't: franz-go decompresses
@@ -20,6 +21,8 @@ type budget struct {
 	share        int64 // bytes in one round
 	decompressed client.Budget
 	refused      atomic.Bool
+	// alone means that the current round is so large that the next one starts only at its end.
+	alone bool
 
 	// fetchBytes is the current size of a fetch, up to the configured one.
 	fetchBytes, mostBytes, partitionBytes int32
@@ -47,10 +50,13 @@ func (b *budget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte,
 // nextRound starts a new share, and fits the fetches to the weight of the round that was just
 // polled.
 func (b *budget) nextRound(consumer *kgo.Client, chunks []*chunk) {
-	b.decompressed.Reset(0)
 	var weight int64
 	for _, c := range chunks {
 		weight += c.weight
+	}
+	b.alone = weight > max(2*b.share, int64(record.MaxHeld()/2))
+	if !b.alone {
+		b.decompressed.Reset(0)
 	}
 	switch {
 	case b.refused.Swap(false) || weight > 2*b.share:
@@ -61,6 +67,13 @@ func (b *budget) nextRound(consumer *kgo.Client, chunks []*chunk) {
 		return
 	}
 	consumer.UpdateFetchMaxBytes(b.fetchBytes, min(b.fetchBytes, b.partitionBytes))
+}
+
+// endRound follows the writing of a round.
+func (b *budget) endRound() {
+	if b.alone {
+		b.decompressed.Reset(0)
+	}
 }
 
 // recordPool lets the consumer reuse the structs of its records.

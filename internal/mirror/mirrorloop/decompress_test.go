@@ -1,6 +1,9 @@
 package mirrorloop
 
 import (
+	"context"
+	"errors"
+	"net"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,4 +36,34 @@ func TestBatchTooLargeForMemory(t *testing.T) {
 			f(p, p.Bomb(t, 0), 0)
 		}
 	}
+}
+
+// Nothing is decompressed while a round is written that takes much of the memory.
+func TestLargeRoundIsAlone(t *testing.T) {
+	recordtest.SmallMemory(t)
+	consumer, err := kgo.NewClient(kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer consumer.Close()
+	f := func(size int, meanwhile error) {
+		t.Helper()
+		b := &budget{share: 1000, fetchBytes: 1 << 20, mostBytes: 1 << 20, partitionBytes: 1 << 20}
+		src := recordtest.Packing{Magic: 2, Codec: codec.Zstd}.Pack(t, 0, recordtest.Entry{Value: make([]byte, size)}).Payload()
+		expect := func(want error) {
+			t.Helper()
+			if _, err := b.Decompress(src, kgo.CodecZstd); !errors.Is(err, want) {
+				t.Errorf("%d bytes: got %v, want %v", size, err, want)
+			}
+		}
+		expect(nil)
+		b.nextRound(consumer, []*chunk{{weight: int64(size)}})
+		expect(meanwhile)
+		b.endRound()
+		if meanwhile != nil {
+			expect(nil)
+		}
+	}
+	f(1<<20, nil)
+	f(3<<20, client.ErrOverBudget)
 }

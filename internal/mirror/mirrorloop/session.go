@@ -408,6 +408,7 @@ func (s *session) round(ctx context.Context) error {
 		}
 	}
 	s.budget.nextRound(s.consumer.Client, chunks)
+	defer s.budget.endRound()
 	if !s.sameSource(ctx, chunks) {
 		return cmp.Or(trouble, errRestart)
 	}
