@@ -144,7 +144,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"partition/storage/dir.go", `if errors.Join(errs...) == nil && d.Corruption() == nil {`, `if true {`},
 	}, failing},
 	{"CleanMarkBeforeRecovery", "a broker that stops before its recovery writes no clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `untouched := d.clean &&`, `untouched :=`},
+		{"partition/storage/dir.go", `untouched && d.clean &&`, `untouched &&`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		stalling(c, d)
 		c.CrashEvery, c.StopEvery = 2*time.Second, time.Second

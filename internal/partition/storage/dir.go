@@ -890,10 +890,13 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 // crashed, and would no longer trust its replicas.
 func (d *Dir) AbandonAtStart(epoch kafka.BrokerEpoch) error {
 	d.mu.Lock()
-	untouched := d.clean && !d.begun && !d.closed
+	untouched := !d.begun && !d.closed
 	d.mu.Unlock()
 	var err error
-	if untouched && epoch > d.epoch {
+	if untouched {
+		err = d.forgetBoot() // the metadata log has noted it
+	}
+	if err == nil && untouched && d.clean && epoch > d.epoch {
 		if err = vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {
 			err = fmt.Errorf("update the clean-shutdown mark of %s: %w", d.path, err)
 		}
