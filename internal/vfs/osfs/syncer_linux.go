@@ -80,9 +80,18 @@ func (s *syncer) SyncAll() error {
 }
 
 // BootID returns the kernel's id of this boot.
-func (s *syncer) BootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // a sandbox may hide it
-	return string(id)
+func (s *syncer) BootID() string { return readKernelFile("/proc/sys/kernel/random/boot_id") }
+
+// readKernelFile returns the content of a file, or "" unless it comes from the kernel. LXC and
+// systemd-nspawn cover the boot id with a new one at each start of a container, although the page
+// cache stays.
+func readKernelFile(name string) string {
+	var st unix.Statfs_t
+	if err := unix.Statfs(name, &st); err != nil || st.Type != unix.PROC_SUPER_MAGIC {
+		return ""
+	}
+	content, _ := os.ReadFile(name) // a sandbox may forbid that
+	return string(content)
 }
 
 // backlogKB is how much unwritten data a quick SyncAll may meet: some tens of milliseconds for an

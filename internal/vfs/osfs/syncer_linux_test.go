@@ -1,6 +1,9 @@
 package osfs
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 // TestMountBelow tests the detection of a disk that is mounted below the log directory and
 // therefore isn't synced with it.
@@ -43,4 +46,15 @@ func TestBacklogged(t *testing.T) {
 	f("MemTotal: 24000000 kB\nDirty:      120 kB\nWriteback:    0 kB\nWritebackTmp: 99999 kB\n", false)
 	f("MemTotal: 24000000 kB\nDirty:     9000 kB\nWriteback: 9000 kB\n", true)
 	f("MemTotal: 24000000 kB\n", true)
+}
+
+// TestBootIDComesFromTheKernel has an ordinary file in the place of one that a container mounts.
+func TestBootIDComesFromTheKernel(t *testing.T) {
+	covering := t.TempDir() + "/boot_id"
+	if err := os.WriteFile(covering, []byte("a new id\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if own, kernels := readKernelFile(covering), readKernelFile("/proc/self/comm"); own != "" || kernels == "" {
+		t.Errorf("an ordinary file gives %q, and one of the kernel %q", own, kernels)
+	}
 }
