@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -80,15 +81,32 @@ func (b *Budget) Decompress(share int64, src []byte, c kgo.CompressionCodecType)
 var largeBatch sync.Mutex
 
 // pollBudget is the decompressor of a Consumer. A round lasts from one poll to the next.
-type pollBudget struct{ Budget }
+type pollBudget struct {
+	Budget
+	refused atomic.Bool // a batch has been refused since the last backoff
+}
 
 // Decompress implements kgo.Decompressor. The records of two rounds are in memory at a time.
 func (b *pollBudget) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
-	return b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
+	out, err := b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
+	if errors.Is(err, ErrOverBudget) {
+		b.refused.Store(true)
+	}
+	return out, err
 }
 
-// responseBudget is the decompressor for one response to a ShareConsumer. A refusal is final,
-// because each further delivery would bring the records closer to their limit of deliveries.
+// backoff omits the pause after ErrOverBudget, which franz-go takes for a failed fetch. The next
+// fetch still waits for a poll. At worst, another request uses up the omission and retries early.
+func (b *pollBudget) backoff(usual func(int) time.Duration) func(int) time.Duration {
+	return func(failures int) time.Duration {
+		if b.refused.Swap(false) {
+			return 0
+		}
+		return usual(failures)
+	}
+}
+
+// responseBudget is the decompressor for one round of a response to a ShareConsumer.
 type responseBudget struct {
 	Budget
 	refusal error // franz-go drops the error if a partition has records before the batch
@@ -96,11 +114,8 @@ type responseBudget struct {
 
 // Decompress implements kgo.Decompressor.
 func (b *responseBudget) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
-	out, err := b.Budget.Decompress(int64(record.MaxHeld()), src, c)
-	if errors.Is(err, ErrOverBudget) {
-		err = record.TooLargeForMemory{What: "a decompressed response", Limit: record.MaxHeld()}
-	}
-	if record.ExceedsMemory(err) {
+	out, err := b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
+	if errors.Is(err, ErrOverBudget) || record.ExceedsMemory(err) {
 		b.refusal = err
 	}
 	return out, err

@@ -66,7 +66,8 @@ type ShareConsumer struct {
 	sessions  []*shareSession // the one that has waited longest for a fetch is first
 	batchSize int64           // of the largest batch in the latest response
 	ready     []*kgo.Record
-	refusals  map[int32]error // by partition, since the last Flush
+	postponed []postponedFetch // no fetch starts until these are decoded
+	refusals  map[int32]error  // by partition, since the last Flush
 	failed    error
 }
 
@@ -123,6 +124,11 @@ func (c *ShareConsumer) Poll(ctx context.Context, timeout time.Duration) ([]*kgo
 	ticker := time.NewTicker(shareBackoff(0)) // for retries, and for the timeout
 	defer ticker.Stop()
 	for len(c.ready) == 0 {
+		if len(c.postponed) > 0 {
+			c.sendAcks()
+			c.decodePostponed()
+			continue
+		}
 		c.failed = cmp.Or(c.failed, c.hook.refusal())
 		end, wait := cmp.Or(c.failed, ctx.Err()), longestShareWait
 		if timeout > 0 {
@@ -327,9 +333,9 @@ func (c *ShareConsumer) fetch(free int64, wait time.Duration) {
 			err = fkerr.ErrorForCode(resp.ErrorCode)
 			for _, t := range resp.Topics {
 				for _, p := range t.Partitions {
-					f := fetchedPartition{sharePartition: sharePartition{t.TopicID, p.Partition}, ackErr: fkerr.ErrorForCode(p.AcknowledgeErrorCode)}
 					o.Partition = p.Partition
-					f.decode(s, o, &budget, &p)
+					f := encodedPartition{sharePartition{t.TopicID, p.Partition}, o, p}.decode(s, &budget)
+					f.ackErr = fkerr.ErrorForCode(p.AcknowledgeErrorCode)
 					parts = append(parts, f)
 				}
 			}
@@ -341,10 +347,26 @@ func (c *ShareConsumer) fetch(free int64, wait time.Duration) {
 	})
 }
 
+// decodePostponed decodes one more round of the oldest postponed response.
+func (c *ShareConsumer) decodePostponed() {
+	next := c.postponed[0]
+	c.postponed = slices.Delete(c.postponed, 0, 1)
+	var parts []fetchedPartition
+	var budget responseBudget
+	for _, e := range next.parts {
+		parts = append(parts, e.decode(next.session, &budget))
+	}
+	c.fetched(next.session, next.asked, parts, nil)
+}
+
 // fetched takes the records of a fetch that has asked for some number of them.
 func (c *ShareConsumer) fetched(s *shareSession, asked int64, parts []fetchedPartition, err error) {
 	unused, largest := asked, 0
+	var later []*encodedPartition
 	for _, f := range parts {
+		if f.later != nil {
+			later = append(later, f.later)
+		}
 		c.noteError(f.partition, f.err)
 		c.noteRefusal(f.partition, f.ackErr)
 		err, largest = cmp.Or(err, f.err), max(largest, f.largest)
@@ -360,7 +382,11 @@ func (c *ShareConsumer) fetched(s *shareSession, asked int64, parts []fetchedPar
 		}
 		c.ready, unused = append(c.ready, f.records[:n]...), unused-n
 	}
-	c.allowance.Give(unused)
+	if later != nil {
+		c.postponed = append(c.postponed, postponedFetch{s, unused, later})
+	} else {
+		c.allowance.Give(unused)
+	}
 	if largest > 0 {
 		c.batchSize = int64(largest)
 	}

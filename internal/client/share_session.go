@@ -3,6 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"errors"
 	"slices"
 	"time"
 
@@ -151,21 +153,48 @@ type fetchedPartition struct {
 	// largest is the number of records in the largest batch.
 	largest     int
 	err, ackErr error
+	// later has the batches that were over the budget, or is nil.
+	later *encodedPartition
+}
+
+// encodedPartition is the part of a response for one partition that has not been decoded yet.
+type encodedPartition struct {
+	sharePartition
+	options kgo.ProcessFetchPartitionOpts // the offsets before its Offset are decoded
+	rest    kmsg.ShareFetchResponseTopicPartition
+}
+
+// postponedFetch is the rest of a response that was too large to decompress at once. Fetching it
+// again would bring its records closer to their limit of deliveries.
+type postponedFetch struct {
+	session *shareSession
+	asked   int64 // what the fetch still holds of the allowance
+	parts   []*encodedPartition
 }
 
 // decode keeps the acquired records of the batches. An acquired offset is only a gap if it lies in
 // the part that could be read, because the broker never delivers a gap again.
-func (f *fetchedPartition) decode(s *shareSession, o kgo.ProcessFetchPartitionOpts, d *responseBudget, p *kmsg.ShareFetchResponseTopicPartition) {
+func (e encodedPartition) decode(s *shareSession, d *responseBudget) fetchedPartition {
+	f, o, p := fetchedPartition{sharePartition: e.sharePartition}, e.options, &e.rest
 	raw := kmsg.FetchResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode, RecordBatches: p.Records}
 	read, end := kgo.ProcessFetchPartition(o, &raw, d, func(b kgo.FetchBatchMetrics) {
 		f.largest = max(f.largest, b.NumRecords)
 		d.OnFetchBatchRead(kgo.BrokerMetadata{}, o.Topic, o.Partition, b)
+		if d.refusal == nil { // franz-go has checked the batch's length
+			const lengthAt, lengthEnd = 8, 12
+			p.Records = p.Records[lengthEnd+binary.BigEndian.Uint32(p.Records[lengthAt:]):]
+		}
 	})
 	f.records, f.err = read.Records[:0], cmp.Or(read.Err, d.refusal)
+	if errors.Is(d.refusal, ErrOverBudget) {
+		later := e
+		later.options.Offset = end
+		f.later, f.err = &later, nil
+	}
 	d.refusal = nil
 	rest := read.Records
 	for _, r := range p.AcquiredRecords {
-		a, next := &acquisition{context.Background(), s, f.sharePartition, r.DeliveryCount}, r.FirstOffset
+		a, next := &acquisition{context.Background(), s, f.sharePartition, r.DeliveryCount}, max(r.FirstOffset, o.Offset)
 		gapUntil := func(offset int64) {
 			if offset > next {
 				f.gaps = append(f.gaps, ackRange{FirstOffset: next, LastOffset: offset - 1})
@@ -180,4 +209,5 @@ func (f *fetchedPartition) decode(s *shareSession, o kgo.ProcessFetchPartitionOp
 		}
 		gapUntil(min(r.LastOffset+1, end))
 	}
+	return f
 }

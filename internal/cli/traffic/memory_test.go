@@ -2,6 +2,8 @@ package traffic
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,4 +54,19 @@ func TestBatchTooLargeForMemory(t *testing.T) {
 	v.Expect("Completed", admin.RunConfigs, "--alter", "--entity-type", "groups", "--entity-name", "s", "--add-config", "share.auto.offset.reset=earliest")
 	_, out = v.Run(ctx, RunConsoleShareConsumer, nil, "--topic", "huge", "--group", "s", "--max-messages", "3", "--formatter-property", "print.value=false")
 	check(out, "huge-0", refusal)
+
+	// One response has several times more than fits. Each record comes once, and is accepted.
+	fill("many", slices.Repeat([]int{500 << 10}, 30)...)
+	var want strings.Builder
+	for offset := range 30 {
+		fmt.Fprintf(&want, "Offset:%d\tDelivery:1\n", offset)
+	}
+	share := func(most string) string {
+		_, out := v.Run(ctx, RunConsoleShareConsumer, nil, "--topic", "many", "--group", "s", "--max-messages", most,
+			"--formatter-property", "print.value=false", "--formatter-property", "print.offset=true", "--formatter-property", "print.delivery=true")
+		return out
+	}
+	first, rest, _ := strings.Cut(want.String(), "Offset:18")
+	check(share("18"), first, "total of 18 messages")
+	check(share("12"), "Offset:18"+rest, "total of 12 messages")
 }

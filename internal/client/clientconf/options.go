@@ -79,20 +79,29 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 	if d := c.Duration("request.timeout.ms"); d > 0 {
 		opts = append(opts, kgo.RequestTimeoutOverhead(min(max(d, 100*time.Millisecond), 15*time.Minute)))
 	}
-	if lo, hi := c.Duration("retry.backoff.ms"), c.Duration("retry.backoff.max.ms"); lo > 0 {
-		opts = append(opts, kgo.RetryBackoffFn(func(n int) time.Duration {
-			d := lo
-			for ; n > 1 && d < hi; n-- {
-				d = duration.Of(2, d)
-			}
-			return max(min(d, hi), lo)
-		}))
+	if backoff := c.RetryBackoff(); backoff != nil {
+		opts = append(opts, kgo.RetryBackoffFn(backoff))
 	}
 	secured, err := c.security()
 	if _, described := err.(*config.Error); err != nil && !described {
 		err = configError("%v", err)
 	}
 	return append(opts, secured...), err
+}
+
+// RetryBackoff returns the pause after n failures in a row, or nil for franz-go's default.
+func (c *Config) RetryBackoff() func(n int) time.Duration {
+	lo, hi := c.Duration("retry.backoff.ms"), c.Duration("retry.backoff.max.ms")
+	if lo <= 0 {
+		return nil
+	}
+	return func(n int) time.Duration {
+		d := lo
+		for ; n > 1 && d < hi; n-- {
+			d = duration.Of(2, d)
+		}
+		return max(min(d, hi), lo)
+	}
 }
 
 // security returns the options for TLS and SASL.
