@@ -101,6 +101,8 @@ func runsRelease040(b *metadata.Broker) bool {
 // update must be called after a replica's role has changed.
 func (t *tiers) update(r *replica.Replica) {
 	switch {
+	case t.manager != nil && r.Log().Config().Tier.WasOn: // its cleaner waits for a round
+		t.manager.Wake()
 	case !r.Log().Tier().On():
 	case t.manager != nil:
 		t.manager.Wake()

@@ -18,7 +18,8 @@ import (
 // TestTieredEnding switches tiering off while the replicas begin at different offsets, and while
 // leaders, disks and replicas change.
 func TestTieredEnding(t *testing.T) {
-	sweep(t, 20, tieredEnding((*tiering).endInStorm), "copied records back from remote storage")
+	sweep(t, 20, tieredEnding((*tiering).endInStorm), "copied records back from remote storage",
+		"tiering is off; copying remote records back to this disk; if they aren't wanted, give them up with highwater delete-records")
 }
 
 func TestTieredEndingWaits(t *testing.T) {
@@ -39,6 +40,7 @@ func TestTieredEndingWithUnknowns(t *testing.T) {
 	f("heard disks", (*tiering).endWithoutWaiting)
 	f("findings", (*tiering).endInPlainSight)
 	f("compaction", (*tiering).endBeforeCompaction)
+	f("unread catalogue", (*tiering).endAndLoseCatalog)
 }
 
 // TestTieredEndingUnderQuota has a quota whose window is smaller than a segment.
@@ -269,6 +271,26 @@ func (m *tiering) endInPlainSight() {
 	m.update(full)
 	require(len(m.findings(full).Awaited) > 0, "the leader shows no wait")
 	m.requireEnded()
+}
+
+// endAndLoseCatalog restarts a leader that can't read the catalogue. It must show a wait only if
+// its configs say that tiering was switched off, but hold the cleaner in any case.
+func (m *tiering) endAndLoseCatalog() {
+	full, _ := m.stopUploads()
+	m.set("remote.storage.enable", false)
+	m.requireEnded()
+	m.tier.catalogDown = true
+	m.stop(full)
+	m.awaitFullISR()
+	m.elect(full)
+	m.sleep(time.Second)
+	require(len(m.findings(full).Awaited) > 0, "the leader shows no wait")
+	m.set("remote.log.delete.on.disable", false) // like a topic that was never tiered
+	m.sleep(3 * time.Second)
+	require(len(m.findings(full).Awaited) == 0, "the leader shows a wait without a sign of remote records")
+	r, err := full.tiered().Log().CleanRange(m.Now)
+	require(err != nil || r.CleanableBytes == 0, "the cleaner may run without the catalogue")
+	m.tier.catalogDown = false
 }
 
 // endBeforeCompaction checks that no tombstone can go while a replica may copy its key back.

@@ -24,6 +24,7 @@ type remoteTier struct {
 	failOneIn     int      // of the calls; 0 means none
 	late          []func() // requests that have timed out, and may still take effect
 	storeDown     bool
+	catalogDown   bool // it can't be read
 	uploadTime    time.Duration
 	otherStore    *raftNode // it finds no object
 	held          bool      // the metadata may be too old for deletions
@@ -237,6 +238,9 @@ func (k storeClient) Delete(_ context.Context, s *tiered.Segment) error {
 type catalogClient struct{ *tierClient }
 
 func (k catalogClient) Read(_ context.Context, _ int32, from remote.Position) (page remote.Page, _ error) {
+	if k.catalogDown {
+		return page, errRefused
+	}
 	err := k.call(func() {
 		page = remote.Page{End: int64(len(k.catalog)), Next: from, Restart: from.TopicID != k.catalogID}
 		if page.Restart {

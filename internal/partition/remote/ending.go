@@ -24,6 +24,7 @@ import (
 // ending is the state of a task whose tiering ends. Manager.mu guards it.
 type ending struct {
 	reporting, copying bool
+	announced          bool             // the beginning of the copy was logged
 	awaited            []kafka.BrokerID // as last logged
 	failure            string           // why copying back has last failed, until a copy succeeds
 	// uploadEpoch is the last partition epoch in which uploads were seen to be on, if sawUploads.
@@ -59,7 +60,7 @@ func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 	p, exists := stateOf(image, t.id)
 	m.noteAwaited(t)
 	if !exists || !log.Tier().Ending() {
-		m.locked(func() { t.ending.failure = "" })
+		m.locked(func() { t.ending.failure, t.ending.announced = "", false })
 		return nil
 	}
 	k, err := m.lookWhole(ctx, log)
@@ -74,6 +75,7 @@ func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 		}
 		m.Wake()
 	case step == tiered.CopyBack:
+		m.announceCopy(t, k)
 		m.beginEndStep(t, func(ctx context.Context) error { return m.copyBack(ctx, k) })
 	case step == tiered.AwaitObjects:
 		failure := fmt.Sprintf("the store lacks the offsets %v, and no replica has all records", k.Unavailable(k.Marks))
@@ -82,6 +84,23 @@ func (m *Manager) tendEnding(ctx context.Context, t *task) error {
 		m.beginEndStep(t, func(ctx context.Context) error { return m.askReplicas(ctx, k) })
 	}
 	return nil
+}
+
+// announceCopy warns once, because the copy may be as large as all that the store has.
+func (m *Manager) announceCopy(t *task, k *outlook) {
+	announced := false
+	m.locked(func() { announced, t.ending.announced = t.ending.announced, true })
+	if announced {
+		return
+	}
+	var bytes int64 // of whole segments, so it may be a little too high
+	for _, p := range k.After(k.Start) {
+		if p.From < k.LocalStart {
+			bytes += int64(p.Size)
+		}
+	}
+	m.o.Warn("tiering is off; copying remote records back to this disk; if they aren't wanted, give them up with highwater delete-records",
+		"partition", t.id.String(), "bytes", bytes, "logStartOffset", k.Start, "localLogStartOffset", k.LocalStart)
 }
 
 func stateOf(image *metadata.Image, id tiered.Partition) (metadata.Partition, bool) {
@@ -186,33 +205,33 @@ func (m *Manager) report(ctx context.Context, t *task, atOnce bool) error {
 }
 
 // awaited returns the replicas for which the objects of a partition stay, and where its uploads
-// end. Until the catalogue is read, these are all replicas, and the end is 0.
-func (m *Manager) awaited(r *replica.Replica) (ids []kafka.BrokerID, uploadedEnd kafka.Offset) {
+// end. Until the catalogue is read, that isn't known: these are all replicas, and the end is 0.
+func (m *Manager) awaited(r *replica.Replica) (ids []kafka.BrokerID, uploadedEnd kafka.Offset, known bool) {
 	if log := r.Log(); !log.Config().Tier.WasOn && !log.Tier().Ending() {
-		return nil, 0
+		return nil, 0, true
 	}
 	image, id := m.o.Replicas().Image(), partitionOf(r.Partition(), r.TopicID())
 	p, _ := stateOf(image, id)
 	listing, err := m.shardOf(id).list(id)
 	if err != nil {
-		return slices.Clone(p.Replicas), 0
+		return slices.Clone(p.Replicas), 0, false
 	}
 	rs := m.reports(id)
 	ids = rs.Awaited(listing, p.Replicas, p.PartitionEpoch)
 	if len(ids) == 0 || len(listing.Segments) == 0 {
-		return nil, 0
+		return nil, 0, true
 	}
 	if silent := rs.Silent(reporters(image, p)); len(silent) > 0 { // the others wait for these
 		ids = silent
 	}
-	return ids, listing.UploadedEnd()
+	return ids, listing.UploadedEnd(), true
 }
 
 // noteAwaited holds the cleaner for as long as the objects stay, and lets a leader log why they do.
 func (m *Manager) noteAwaited(t *task) {
 	log := t.replica.Log()
 	wasOn := log.Config().Tier.WasOn
-	awaited, _ := m.awaited(t.replica)
+	awaited, _, _ := m.awaited(t.replica)
 	log.Tier().SetAllWhole(wasOn && len(awaited) == 0)
 	if leads, _ := t.replica.Leads(); !leads {
 		awaited = nil
@@ -337,12 +356,17 @@ func (m *Manager) payForCopy(ctx context.Context, k *outlook, n int64) error {
 }
 
 // addEnding adds what the end of tiering waits for to the findings of a replica. It waits for no
-// round, because a partition must not look healthy right after the switch.
+// round, because a partition must not look healthy right after the switch. But topics that
+// were never tiered may have remote.storage.enable=false too, so that alone shows no wait.
 func (m *Manager) addEnding(r *replica.Replica, f *tiered.Findings) {
+	log := r.Log()
 	if leads, _ := r.Leads(); leads {
-		f.Awaited, f.UploadedEnd = m.awaited(r)
+		switchedOff := log.Config().Tier.Mode == storage.TierDeleted || log.Tier().Ending()
+		if ids, end, known := m.awaited(r); known || switchedOff {
+			f.Awaited, f.UploadedEnd = ids, end
+		}
 	}
-	if log := r.Log(); log.Tier().Ending() {
+	if log.Tier().Ending() {
 		f.NotCopiedBack = tiered.Ranges{{First: log.LogStartOffset(), Last: log.LocalStartOffset() - 1}}
 		m.locked(func() {
 			if t := m.tasks[r]; t != nil {

@@ -27,7 +27,7 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 	if err := s.sync(ctx, 0); err != nil {
 		s.failures++
 		if s.failures > quietFailures {
-			m.warn("could not read the catalogue; uploads and retention wait for it", s.id(), err)
+			m.warn("could not read the catalogue; uploads and retention wait for it, and so does the compaction of topics with remote.storage.enable=false", s.id(), err)
 		}
 		for _, t := range tasks {
 			log := t.replica.Log()
