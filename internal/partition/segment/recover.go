@@ -258,7 +258,7 @@ func (s *Segment) batchAt(offsets *entryFile, i int, f vfs.File) (at BatchPlace,
 // soundTimes loads the time index up to the batch at, which belongs to the last entry of the offset
 // index. It then checks whether batches after the last time entry have a larger timestamp. If none
 // does, the time index is complete and behind is -1. Otherwise behind is the number of offset index
-// entries it covers.
+// entries it covers, which is none if its last entry contradicts its batch.
 func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *logfile.ResumePoint) (behind int, err error) {
 	prev := logfile.TimeEntry{Timestamp: record.NoTimestamp}
 	last := prev
@@ -298,6 +298,11 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *log
 		}
 		if !ok {
 			return -1, nil
+		}
+		// A torn entry can have its timestamp, but only a part of its offset.
+		named := n > 0 && h.BaseOffset() <= idx.maxTimestampOffset && idx.maxTimestampOffset <= h.LastOffset()
+		if named && h.MaxTimestamp() < last.Timestamp {
+			return 0, nil
 		}
 		if h.MaxTimestamp() <= last.Timestamp {
 			continue
