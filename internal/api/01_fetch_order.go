@@ -1,6 +1,6 @@
 package api
 
-// A follower of Kafka or Highwater 0.4.0 has all partitions in one session. If they took turns, a
+// A follower of Kafka has all partitions in one session. If they took turns, a
 // write with acks=all would wait until each partition that catches up has had one. So those come
 // last in a response. If that crowds them out, all partitions take turns in the next response.
 

@@ -71,7 +71,7 @@ func (k *securityCheck) checkStores(listener string, st stores) {
 		}
 	}
 	report(st.CheckDates(time.Now()), "Renew it, or correct the clock.")
-	const reissue = "Peers refuse it, unless they trust that issuer itself. Releases up to 0.5.0 may have accepted it, so reissue it before you upgrade."
+	const reissue = "Peers refuse it, unless they trust that issuer itself. Have it issued again."
 	err := st.CheckConstraints()
 	if betweenNodes(k.c, listener) {
 		report(err, reissue)

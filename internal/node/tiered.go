@@ -14,10 +14,8 @@ import (
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/remote"
@@ -74,7 +72,7 @@ func (t *tiers) create(n *Node) error {
 	}
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, func() kafka.UUID { return newSegmentID(n) }, t.log
-	o.RecoveryEpochStep, o.DeletesRepeatedUploads = raft.RecoveryEpochStep, runsRelease040
+	o.RecoveryEpochStep = raft.RecoveryEpochStep
 	o.OfOriginal = func(id kafka.UUID, leader kafka.LeaderEpoch) bool { return isOfOriginal(n, id, leader) }
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS
 	o.Cache.MemoryBytes, o.ResponseBytes = budgets.RemoteCache, budgets.RemoteResponses
@@ -90,12 +88,6 @@ func (t *tiers) configure(b budget.Budgets) {
 		return
 	}
 	t.manager.SetCacheMemory(b.RemoteCache)
-}
-
-// runsRelease040 goes by two features that came with that release and with the next.
-func runsRelease040(b *metadata.Broker) bool {
-	hasHints := slices.ContainsFunc(b.Features, func(f metadata.SupportedFeature) bool { return f.Name == extension.HintsFeature })
-	return safeguard.Obeys(b.Features) && !hasHints
 }
 
 // update must be called after a replica's role has changed.

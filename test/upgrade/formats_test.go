@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/cluster/migration"
@@ -175,7 +173,7 @@ func names() map[string]string {
 		"names since 0.5.0": words(pair.Restoring, pair.Cut, standby.AskLogs, hints.NoteKey, extension.HintsFeature, extension.ConsoleClient,
 			extension.RankedDir, logfile.ResumeFile, pair.MayStamp, pair.Stamps, pair.DoesNotStamp),
 		"tags since 0.5.0": tagsOf(extension.LogEnds, extension.RemoteFindings, extension.Overloads, extension.AcceptLoss, extension.ResumeTiered,
-			extension.ListedAborts, extension.DoubtedOffsets, extension.LogEpoch, extension.RestoreBatches, extension.UnreachedVoters, extension.DecisionTime),
+			extension.ListedAborts, reserved(18521), extension.LogEpoch, extension.RestoreBatches, extension.UnreachedVoters, extension.DecisionTime),
 		"marks since 0.5.0": words(storage.IsMissingMark("00000000000000000005.missing-tail.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
 		"tags since 0.6.0": tagsOf(extension.ISRChanges, extension.MemoryShortage, extension.ConversionWaits, extension.Clients, extension.Timeline,
@@ -204,12 +202,15 @@ func keysOf(records []*schema.ConfigRecord) string {
 	return words(keys...)
 }
 
-func tagsOf(fields ...extension.Field) string {
+// reserved stands for a field that is gone.
+type reserved uint32
+
+func (r reserved) Tag() uint32 { return uint32(r) }
+
+func tagsOf(fields ...interface{ Tag() uint32 }) string {
 	var numbers []any
 	for _, f := range fields {
-		var tags kmsg.Tags
-		f.SetIf(&tags, true)
-		tags.Each(func(tag uint32, _ []byte) { numbers = append(numbers, tag) })
+		numbers = append(numbers, f.Tag())
 	}
 	return words(numbers...)
 }

@@ -60,7 +60,7 @@ func metadataBackupCommand(m *maintenance) error {
 	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
 		switch {
 		case r.ErrorCode == kerr.InvalidConfig.Code:
-			return fmt.Errorf("node %d runs Apache Kafka or an older Highwater, which has no such command", ids[0])
+			return fmt.Errorf("node %d runs Apache Kafka, which has no such command", ids[0])
 		case r.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
 			return errors.New("the user lacks the permission AlterConfigs on the cluster")
 		case r.ErrorMessage == nil:

@@ -63,7 +63,7 @@ func reviveDirCommand(m *maintenance) error {
 		}
 		var known bool
 		if state, known = repair.RevivalOf(resp.(*kmsg.AlterReplicaLogDirsResponse)); !known {
-			state.Error = "the broker runs Apache Kafka or an older Highwater, and needs a restart for that"
+			state.Error = "the broker runs Apache Kafka, and needs a restart for that"
 		}
 		q.Poll = true
 		if state.Step != "" {

@@ -55,7 +55,7 @@ func (m *maintenance) skipRemote(view *clusterView, s repair.Skip, force bool) (
 	}
 	m.Env.Println("Done. Readers now go on after these offsets.")
 	if loss.Remains != nil {
-		m.Env.Printf("Move the old objects with the offsets %v out of the bucket. Otherwise a broker tries them again after each start, and Kafka and Highwater 0.5.0 may stop there.\n", tiered.Ranges(loss.Remains))
+		m.Env.Printf("Move the old objects with the offsets %v out of the bucket. Otherwise a broker tries them again after each start, and Kafka may stop there.\n", tiered.Ranges(loss.Remains))
 	}
 	return true, nil
 }

@@ -355,14 +355,14 @@ func (r *resumer) elect(p *tieredPartition) error {
 	return kerr.ForCode(result.ErrorCode)
 }
 
-var errOtherSoftware = errors.New("it runs Kafka or an older release")
+var errOtherSoftware = errors.New("it runs Kafka")
 
 // checkNoKafka is for a partition that may get an empty leader. If that runs Kafka, it deletes all
 // listed segments of earlier leader epochs.
 func (t *tieredTool) checkNoKafka(p *tieredPartition) error {
 	for _, id := range p.state.Replicas {
 		if _, err := t.ask(id, p, nil); errors.Is(err, errOtherSoftware) {
-			return fmt.Errorf("broker %d runs Kafka or an older release, and may delete the segments if it leads with an empty log; stop or upgrade it", id)
+			return fmt.Errorf("broker %d runs Kafka, and may delete the segments if it leads with an empty log; stop it, or run Highwater there", id)
 		}
 	}
 	return nil

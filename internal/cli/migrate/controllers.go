@@ -130,7 +130,7 @@ func (c *command) askController(ctx context.Context, to peer.Endpoint) answer {
 	case a.response.ErrorCode != 0:
 		a.err = kerr.ForCode(a.response.ErrorCode)
 	default:
-		a.err = errors.New("this is no controller of Highwater, or one of an older release")
+		a.err = errors.New("this is no controller of Highwater")
 	}
 	return a
 }

@@ -263,7 +263,7 @@ func TestOwnRightsFromAnACL(t *testing.T) {
 	}
 }
 
-// The other controllers would refuse it, although 0.5.0 didn't.
+// The other controllers would refuse it.
 func TestOwnCertificateOutsideItsConstraints(t *testing.T) {
 	b, root := newBench(t), tlstest.Authority(t, "root")
 	team := root.Issue(t, "team", tlstest.IsAuthority, tlstest.Constraints(true, "+dns:example.test"))
@@ -276,7 +276,7 @@ func TestOwnCertificateOutsideItsConstraints(t *testing.T) {
 		}
 		file := b.prepare(singleFile, controllerTLS, "ssl.truststore.location="+root.File, "ssl.keystore.location="+store)
 		b.follow(file, "controller.quorum.bootstrap.servers=c1.example.test:9093,c2.example.test:9093,c3.example.test:9093")
-		if _, _, findings := b.check(file); strings.Contains(findings, "reissue it before you upgrade") != want {
+		if _, _, findings := b.check(file); strings.Contains(findings, "unless they trust that issuer itself") != want {
 			t.Errorf("CN=%s:\n%s", name, findings)
 		}
 	}

@@ -52,7 +52,7 @@ func (t *latencyTest) options() {
 	t.config = t.Optional("command-config", "config-file", "A file with properties of the producer, the consumer and the AdminClient.")
 }
 
-// legacyArgs converts the positional arguments of older releases to options.
+// legacyArgs converts the positional arguments of older Kafka releases to options.
 func (t *latencyTest) legacyArgs() error {
 	args := t.Env.Args
 	names := []string{"--bootstrap-server", "--topic", "--num-records", "--producer-acks", "--record-size", "--command-config"}

@@ -107,7 +107,7 @@ func (a *announcer) review(now time.Time) Result {
 	case len(left) > 0:
 		return Result{Notices: []Notice{{
 			"clients get no hints about a silent broker, because some brokers don't take part",
-			[]any{"brokers", setting.Without, "fix", "run Highwater 0.5.0 or later on them, with " + hints.Key + "=true"},
+			[]any{"brokers", setting.Without, "fix", "run Highwater on them, with " + hints.Key + "=true"},
 		}}}
 	case !exists:
 		a.due = time.Time{}

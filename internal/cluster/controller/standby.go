@@ -351,7 +351,7 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 			epoch = max(epoch, t.Leaders[i].Epoch)
 		}
 		records = append(records, c.keeper.partitionRecord(t.ID, int32(i), layout.Partitions[i], s, epoch+standby.EpochMargin))
-		sources[i].Complete = true // so that no leader of 0.5.0 aborts the open transactions
+		sources[i].Complete = true // or a leader would abort what the source or a cut commits
 	}
 	if entry.AtLeast == kept.ForGood { // only this cluster may have some of its records
 		command.State.Doubted = max(x.Now.UnixMilli(), command.State.Complete+1)
@@ -362,8 +362,8 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 	return nil
 }
 
-// sourcesOf returns a command's plan for a revival. Without one, as from a broker of 0.5.0, any
-// active replica leads with the log that it has.
+// sourcesOf returns a command's plan for a revival. Without one, as in a restore, any active
+// replica leads with the log that it has.
 func (p *pairing) sourcesOf(entry kept.Topic, layout kept.Layout, command *standby.Command) []kept.Source {
 	for _, r := range command.Revivals {
 		if r.Deletion == entry.Deletion() && len(r.Sources) == len(layout.Partitions) {

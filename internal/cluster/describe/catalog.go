@@ -31,7 +31,7 @@ type Catalog struct {
 	NextProducer    kafka.ProducerID
 	Features        map[string]int16
 	Defaults        map[string]string // of ComparedKeys
-	Settings        Settings          `json:",omitempty"` // empty from release 0.4.0
+	Settings        Settings          `json:",omitempty"`
 	Former          map[string]Former `json:",omitempty"` // by topic; "" is the default
 	Listeners       []string
 	Problems, Notes []string // for the operator

@@ -146,9 +146,8 @@ func TestReadsExcuseNoHangingWrites(t *testing.T) {
 	}
 }
 
-// Highwater 0.4.0 reads as many entries of 21 bytes as the count says, each as a directory. It uses
-// only those with a flag, and relays all of them in their order.
-func TestLoadIsHarmlessToOlderBrokers(t *testing.T) {
+// The last release expects the load in a second entry of its directory.
+func TestEncodingOfLoad(t *testing.T) {
 	slow := Disk{ID: kafka.DirectoryID{15: 7}, Logs: true, Metadata: true, Slow: true, Impaired: true, Lag: time.Second, Load: 4 * mb}
 	d := description{Disks: Disks{3, 103, []Disk{slow}}, number: 9}
 	const (
@@ -158,15 +157,5 @@ func TestLoadIsHarmlessToOlderBrokers(t *testing.T) {
 	)
 	if got := hex.EncodeToString(d.appendTo(nil)); got != want {
 		t.Errorf("sent %s, want %s", got, want)
-	}
-
-	slow.Load = 0
-	unused := Disk{ID: slow.ID, Lag: 4096 * time.Millisecond}
-	d.Dirs = []Disk{slow, unused} // what 0.4.0 decodes
-	if d.Of(slow.ID) != slow || d.Of(kafka.DirUnassigned) != slow || d.metadata() != slow || unused.CanReplace(slow) {
-		t.Error("the load counts as a directory")
-	}
-	if got := hex.EncodeToString(d.appendTo(nil)); got != want {
-		t.Errorf("relayed %s, want %s", got, want)
 	}
 }

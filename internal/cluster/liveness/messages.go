@@ -165,7 +165,7 @@ func MarkedImpaired(d *kmsg.DescribeLogDirsResponseDir) bool {
 // A description is encoded as an int32 for the broker, an int64 for its epoch, a uint32 for the
 // number and a uint16 for the count of directories. Each of these has its id, a byte of flags, and
 // a uint32 for the lag in milliseconds. If it has a load, a second entry follows, without flags and
-// with KiB per second in place of the lag. Highwater 0.4.0 takes that for an unused directory.
+// with KiB per second in place of the lag.
 const (
 	descriptionSize = 18
 	diskSize        = 21

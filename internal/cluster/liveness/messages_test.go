@@ -28,7 +28,7 @@ func TestReportInHeartbeat(t *testing.T) {
 	}
 }
 
-// Brokers of release 0.4.0 send these bytes.
+// Brokers of the last release send these bytes.
 func TestReleasedBytes(t *testing.T) {
 	f := func(got []byte, want string) {
 		t.Helper()

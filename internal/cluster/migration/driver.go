@@ -358,7 +358,7 @@ func (d *Driver) standDown(now time.Time) {
 
 // claimedLate reports whether a deposed controller of this quorum has claimed the cluster for a
 // copy. It can't make one, and its claim keeps the brokers from electing a controller.
-// Older releases make such claims; see claimForCopy.
+// Releases up to 0.4.0 may have stored such a claim in ZooKeeper; see claimForCopy.
 func (d *Driver) claimedLate() bool {
 	return d.predecessorHoldsClaim() && !d.control.Migration.Copied()
 }

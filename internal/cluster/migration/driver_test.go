@@ -628,7 +628,7 @@ func (b *bed) outdatedUnderClaim(id kafka.BrokerID) {
 	b.elect()
 }
 
-// requestRegardless asks for the way back as the tool of 0.5.0 does, under any claim.
+// requestRegardless stores the request for the way back under any claim, as 0.5.0 may have done.
 func (b *bed) requestRegardless() {
 	b.set("/migration", strings.Replace(string(b.zk.Tree()["/migration"].Data), "{", `{"highwater_rollback":true,`, 1))
 }

@@ -102,7 +102,7 @@ func (v *View) changedDeletions() []pair.Held {
 
 // StoreDeletions returns the command that stores a standby's held deletions, or nil.
 func StoreDeletions(v *View) *Command {
-	if !v.State.StoresLists || v.State.Role != pair.Standby || v.State.Switch != 0 {
+	if v.State.Role != pair.Standby || v.State.Switch != 0 {
 		return nil
 	}
 	if list := v.changedDeletions(); list != nil {

@@ -27,7 +27,7 @@ func HandedOver(peer, s pair.State) bool {
 
 // allWhole reports whether each copy is whole, and its whole ISR has it.
 func allWhole(v *View) bool {
-	uneven := func(r Report) bool { return !r.Level && !r.Settled } // 0.4.0 reports only the latter
+	uneven := func(r Report) bool { return !r.Level }
 	if v.Reports == nil || v.State.Lists[pair.Rewinds].Count > 0 || slices.ContainsFunc(v.Reports, uneven) {
 		return false
 	}

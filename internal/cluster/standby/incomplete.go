@@ -120,7 +120,7 @@ func createdOf(img *metadata.Image, t describe.Topic) int {
 // noteIncomplete returns the command that changes the list, or nil. State.Filling stands for all
 // partitions, so none is added meanwhile.
 func noteIncomplete(v *View) *Command {
-	if v.Reports == nil || !v.State.StoresLists {
+	if v.Reports == nil {
 		return nil
 	}
 	stored := IncompleteOf(v.Image)

@@ -119,9 +119,9 @@ func TestRevivalWaitsForTheOnlyCopy(t *testing.T) {
 		metadatatest.Replay(t, d, r)
 	}
 	img, _ := d.Apply()
-	f := func(newController bool, answered []kafka.BrokerID, copies []kept.Copy, wait string) {
+	f := func(answered []kafka.BrokerID, copies []kept.Copy, wait string) {
 		t.Helper()
-		v := &View{Image: img, State: pair.State{Role: pair.Standby, Synced: 1, StoresLists: newController}}
+		v := &View{Image: img, State: pair.State{Role: pair.Standby, Synced: 1}}
 		v.Peer = &Answer{Catalog: CatalogOf(imageOf(t, orders("a", "b")...), nil), State: pair.State{Role: pair.Primary}, Oldest: 1}
 		v.State.Defaults, v.Kept = v.Peer.Catalog.Defaults, []kept.Found{{Topic: entry, Layout: layout, Answered: answered, Copies: copies}}
 		c, problems := followCatalog(v), fmt.Sprint(v.describeRevivals())
@@ -130,8 +130,7 @@ func TestRevivalWaitsForTheOnlyCopy(t *testing.T) {
 		}
 	}
 	onFirst := []kept.Copy{{Broker: 1, Deletion: 5, End: 200, Intact: true}}
-	f(true, []kafka.BrokerID{1}, onFirst, "")
-	f(true, []kafka.BrokerID{1, 2}, nil, "")
-	f(true, []kafka.BrokerID{1}, nil, "brokers [2]")
-	f(false, []kafka.BrokerID{1}, onFirst, "Finish the upgrade")
+	f([]kafka.BrokerID{1}, onFirst, "")
+	f([]kafka.BrokerID{1, 2}, nil, "")
+	f([]kafka.BrokerID{1}, nil, "brokers [2]")
 }

@@ -73,7 +73,7 @@ func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.Br
 			continue
 		}
 		i := slices.IndexFunc(v.Kept, func(f kept.Found) bool { return f.ID == t.ID })
-		if i < 0 || !v.State.StoresLists { // a controller of 0.5.0 would erase the logs
+		if i < 0 {
 			waiting[t.ID] = nil
 			continue
 		}
@@ -116,11 +116,9 @@ func (v *View) catalogToCopy() (*describe.Catalog, []Revival) {
 func (v *View) describeRevivals() (out []string) {
 	_, waiting := v.revivals()
 	for _, t := range v.Peer.Catalog.Topics {
-		const orPurge = "To give those logs up, run highwater undelete --purge here."
-		if away, waits := waiting[t.ID]; away != nil {
-			add(&out, "Topic %s is not copied, because its kept logs may be on brokers %v, which don't answer. Start them. %s", t.Name, away, orPurge)
-		} else if waits && !v.State.StoresLists {
-			add(&out, "Topic %s is not copied, because a controller of Highwater 0.5.0 would erase its kept logs. Finish the upgrade. %s", t.Name, orPurge)
+		if away := waiting[t.ID]; away != nil {
+			add(&out, "Topic %s is not copied, because its kept logs may be on brokers %v, which don't answer. Start them. "+
+				"To give those logs up, run highwater undelete --purge here.", t.Name, away)
 		}
 	}
 	return out

@@ -93,7 +93,7 @@ type Answer struct {
 	State   pair.State
 	Serving bool  // this broker serves clients
 	Seen    int64 // the highest term that it has heard of
-	Now     int64 `json:",omitempty"` // its clock; 0.4.0 leaves it out
+	Now     int64 `json:",omitempty"` // its clock
 	// Listener is the one that the query came in by, and Brokers have their addresses on it.
 	Listener string
 	Brokers  []describe.Broker
@@ -114,7 +114,7 @@ type Answer struct {
 	Problems []string     `json:",omitempty"`
 	Receipt  []pair.Fork  `json:",omitempty"`
 	Cut      *cut.Kept    `json:",omitempty"` // of the promotion that Receipt is about
-	Kept     *kept.Report `json:",omitempty"` // 0.5.0 leaves it out
+	Kept     *kept.Report `json:",omitempty"`
 	Status   *Status      `json:",omitempty"`
 	Plan     *Plan        `json:",omitempty"`
 	Response []byte       `json:",omitempty"` // to a ClientRequest
@@ -122,10 +122,7 @@ type Answer struct {
 	Restore RestoreAnswer `json:",omitzero"`
 
 	Readings []LogReading `json:",omitempty"`
-	// These are as in a View.
-	Listed     int64 `json:",omitempty"`
-	OldBrokers bool  `json:"-"`
-	Brokers050 bool  `json:"-"`
+	Listed   int64        `json:",omitempty"` // as in a View
 }
 
 // Addresses returns those of the cluster's first brokers, which is enough to find the others.
@@ -209,7 +206,7 @@ type Command struct {
 	Revivals []Revival `json:",omitempty"`
 	// Factor, unless it is 0, is the number of replicas of the topics that Catalog creates.
 	Factor int `json:",omitempty"`
-	// Restore comes alone, and has a command of a restore. A controller of 0.4.0 thus only reads.
+	// Restore comes alone, and has a command of a restore.
 	Restore *Command `json:",omitempty"`
 }
 
@@ -242,7 +239,7 @@ func setList[T any](lists map[pair.List]any, l pair.List, elements []T) {
 }
 
 // ErrUnsupported indicates that a node has ignored a Query or a Command.
-var ErrUnsupported = errors.New("it doesn't run Highwater 0.4.0 or later")
+var ErrUnsupported = errors.New("it doesn't run Highwater")
 
 // Alive is the error of a broker that runs, so its cluster may take writes.
 type Alive struct{ Err error }
@@ -283,7 +280,7 @@ func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
 type Outcome struct {
 	State pair.State
 	Error string
-	// Sender is set if the controller has understood Command.Restore.
+	// Sender is set in the outcome of a Command.Restore.
 	Sender *Login `json:",omitempty"`
 }
 

@@ -79,12 +79,8 @@ type View struct {
 	Last *describe.Catalog
 	// Reports has an entry for each partition, if it isn't nil.
 	Reports []Report
-	// OldBrokers is set if a broker of 0.4.0 has reported.
-	OldBrokers bool
-	// Kept has the kept topics with their copies, if they were asked for. Brokers050 is set if a
-	// broker couldn't answer that, because it runs 0.5.0 or earlier.
-	Kept       []kept.Found
-	Brokers050 bool
+	// Kept has the kept topics with their copies, if they were asked for.
+	Kept []kept.Found
 
 	// Unchanged is for how long the broker has seen this version of the state, and ThroughAge the
 	// same for its Through.
@@ -99,7 +95,7 @@ type View struct {
 
 // Take adds what all brokers have reported.
 func (v *View) Take(all *Answer) {
-	v.Reports, v.Listed, v.OldBrokers, v.Brokers050 = all.Reports, all.Listed, all.OldBrokers, all.Brokers050
+	v.Reports, v.Listed = all.Reports, all.Listed
 	if all.Kept != nil {
 		v.Kept = all.Kept.Topics
 	}
@@ -243,7 +239,7 @@ func followCatalog(v *View) *Command {
 		s.Ready, s.ReadyEnds = true, sumOfEnds(v.Reports)
 		return &Command{State: &s, Why: "the copy equals the frozen primary"}
 	}
-	holdsStarts := s.Through.Tracked && s.Through.Equal != s.Switch
+	holdsStarts := s.Through.Equal != s.Switch
 	if v.AwaitsEnds() && holdsStarts && allWhole(v) && allMatch(v, endsLikeFrozen) {
 		s.Through = v.through()
 		s.Through.Equal = s.Switch

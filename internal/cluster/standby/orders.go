@@ -227,7 +227,7 @@ func (p *planner) widerAccess() []string {
 // CheckNodes returns an error if a node would ignore its cluster's role.
 func CheckNodes(img *metadata.Image) error {
 	if ids := safeguard.Ignoring(img); ids != nil {
-		return fmt.Errorf("nodes %v don't run Highwater 0.4.0 or later", ids)
+		return fmt.Errorf("nodes %v don't run Highwater", ids)
 	}
 	return nil
 }

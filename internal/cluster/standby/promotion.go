@@ -21,8 +21,6 @@ import (
 //  4. The epochs rise again. Each leader commits or aborts its open transactions, and applies the
 //     deletions of records from before the cut.
 //  5. The receipt is stored, and the cluster serves.
-//
-// A cluster with nodes of 0.4.0 leaves out steps 2 and 3.
 
 // CutLimit is how long steps 2 and 3 wait for a partition that fails during the promotion. It lets
 // the controller notice a silent broker, and elect other leaders.
@@ -178,9 +176,6 @@ func (c *Cutting) doubtCopy(v *View) {
 	if c.Lacking.Tiered != nil {
 		add(&c.Doubts, "Tiered topics are not copied: %s. Their transactions are torn.", few(c.Lacking.Tiered))
 	}
-	if v.Brokers050 || !v.State.StoresLists {
-		add(&c.Doubts, "This cluster has nodes of Highwater 0.5.0. Groups that are new or were reset after the cut may skip records, deleted records may return, and kept topics may not be cut.")
-	}
 	if v.Clocks != nil && len(v.Clocks) == 0 {
 		add(&c.Doubts, "The source hasn't shown its time. If this cluster's clocks are ahead of its clocks, the last transactions may be torn.")
 	}
@@ -238,10 +233,11 @@ func (c *Cutting) sentences(list func([]string) string) (out []string) {
 	return out
 }
 
-// DoubtsAfter returns the doubts for the receipt of a cluster in a state.
+// DoubtsAfter returns the doubts for the receipt of a cluster in a state. Release 0.4.0 may have
+// stored the end of a promotion whose cut it didn't know.
 func (c *Cutting) DoubtsAfter(s pair.State) []string {
 	if c.Found && !s.Cutting() && s.Promotion.CutEpoch == 0 {
-		return append(c.Doubts, "A node of Highwater 0.4.0 has ended the promotion before all logs were cut. The last transactions may be torn.")
+		return append(c.Doubts, "The promotion has ended before all logs were cut. The last transactions may be torn.")
 	}
 	return c.Doubts
 }
@@ -255,12 +251,6 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 	p.checkLeaveOut()
 	if names := keptCopies(p.Image); names != nil {
 		add(&p.Notes, "The loss and the cut's time don't cover these deleted topics, whose kept copies may lack their last records: %s.", few(names))
-	}
-	oldController := !s.Through.Tracked && p.State.Role == pair.Standby
-	if oldController || p.OldBrokers {
-		add(&c.Doubts, "This cluster has nodes of Highwater 0.4.0, which make no cut. The last transactions may be torn, and groups may be ahead of their output.")
-		p.Notes = append(p.Notes, c.Doubts...)
-		return c
 	}
 	s.Promotion.Cutting, s.Through.Own = true, p.hasOwnLogs()
 	c.Failed = p.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged })
@@ -434,7 +424,7 @@ func describeCutting(v *View) (out []string) {
 	return out
 }
 
-// finishPromotion is step 5. cutting is nil if 0.4.0 has begun the promotion.
+// finishPromotion is step 5. cutting is nil in a promotion that 0.4.0 has stored.
 func finishPromotion(v *View, cutting *Cutting) *Command {
 	s := v.State
 	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Reached: []pair.Fork{}, Why: "the promotion is complete"}

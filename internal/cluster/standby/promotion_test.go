@@ -37,7 +37,7 @@ func lostSource(t *testing.T) *View {
 	r.TopicID, r.Complete = metadatatest.TopicID(1), noon
 	return &View{
 		Now: time.UnixMilli(noon), Image: imageOf(t, orders("a", "b")...), Reports: []Report{r}, Listed: noon, Logs: emptyLogs{},
-		State: pair.State{Version: 1, Role: pair.Standby, StoresLists: true, Through: pair.Through{Tracked: true}},
+		State: pair.State{Version: 1, Role: pair.Standby},
 	}
 }
 
@@ -65,9 +65,6 @@ func TestPlanOfCut(t *testing.T) {
 	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.Thinned = noon })
 	f("could not read all logs", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "late"} })
 	f("hasn't shown its time", func(v *View) { v.Clocks = Clocks{} })
-	f("0.4.0, which make no cut", func(v *View) { v.OldBrokers = true })
-	f("nodes of Highwater 0.5.0", func(v *View) { v.Brokers050 = true })
-	f("nodes of Highwater 0.5.0", func(v *View) { v.State.StoresLists = false })
 	moved := func(v *View) {
 		v.Logs = movedGroups{all: []cut.Moved{{Back: []string{"b", "new"}}, {Back: []string{"a"}, Restarted: []string{"new"}}}}
 	}
@@ -145,7 +142,7 @@ func TestSourceStamping(t *testing.T) {
 		}
 	}
 	f("one broker is down", silent, yes, round{yes, silent})
-	f("one goes back to 0.4.0", yes, no, round{yes, yes}, round{yes, no})
+	f("one doesn't stamp", yes, no, round{yes, yes}, round{yes, no})
 	f("that one stops", yes, no, round{yes, no}, round{yes, silent})
 	f("the standby restarts then", no, no, round{yes, silent})
 	f("that one is upgraded", no, yes, round{yes, silent}, round{yes, yes})

@@ -80,13 +80,13 @@ type RestoreAnswer struct {
 	Sender   Login        `json:",omitzero"`
 }
 
-// ErrCannotRestore ends the text of each error about a node that runs Kafka, or Highwater 0.4.0.
+// ErrCannotRestore ends the text of each error about a node that runs Kafka.
 var ErrCannotRestore = errors.New("doesn't run a release of Highwater that can restore a cluster")
 
 // RestoreAnswerOf is AnswerOf for the queries of a restore.
 func RestoreAnswerOf(resp kmsg.Response, err error) (*Answer, error) {
 	a, err := AnswerOf(resp, err)
-	if errors.Is(err, ErrUnsupported) || err != nil && strings.HasPrefix(err.Error(), "this release doesn't know") {
+	if errors.Is(err, ErrUnsupported) {
 		return nil, fmt.Errorf("it %w", ErrCannotRestore)
 	}
 	return a, err

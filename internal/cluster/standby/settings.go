@@ -68,7 +68,7 @@ func ignoredACLs(v *View, c *describe.Catalog) (out []string) {
 }
 
 // openResources returns a sentence if this cluster opens the resources without ACLs, and the source
-// is known not to. Kafka and release 0.4.0 don't say.
+// is known not to. Kafka doesn't say.
 func openResources(v *View, c *describe.Catalog) (out []string) {
 	own, source := compared(v, c)
 	closedThere := source[describe.AuthorizerKey] != "" && source[describe.EveryoneKey] == "false"

@@ -41,7 +41,7 @@ func TestWeakerAccessRules(t *testing.T) {
 		f(verb, closed, of(open), false)
 		f(verb, open, of(open), false)
 		f(verb, open, of(nil), false)
-		f(verb, open, &describe.Catalog{Defaults: closed}, false) // from Kafka or release 0.4.0
+		f(verb, open, &describe.Catalog{Defaults: closed}, false) // from Kafka
 	}
 }
 

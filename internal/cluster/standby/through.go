@@ -163,15 +163,12 @@ func (v *View) complete() int64 {
 // throughIsDue reports whether it is time for StoreThrough. It doesn't wait when the source is
 // lost, because a broker of this cluster may fail next.
 func (v *View) throughIsDue() bool {
-	if !v.State.Through.Tracked { // a controller of 0.4.0 drops it each time
-		return v.Unchanged >= settleLimit
-	}
 	return v.Peer == nil || v.ThroughAge >= throughInterval+time.Duration(len(v.Reports))*perPartition
 }
 
 // awaitsClaims reports whether a first copy is complete, but a cut couldn't show that yet.
 func (v *View) awaitsClaims() bool {
-	return v.State.Through.Tracked && !v.OldBrokers && v.Waited < settleLimit && v.through().All == 0
+	return v.Waited < settleLimit && v.through().All == 0
 }
 
 // StoreThrough returns the command that stores a standby's new pair.Through, or nil.
@@ -194,8 +191,8 @@ func (v *View) unprovenWarning() (out []string) {
 		keepsUp := v.Now.UnixMilli()-r.Complete < LagLimit.Milliseconds()
 		return keepsUp && v.sourceNow()-v.claimOf(r).Through > cut.Margin
 	})
-	settled := v.State.Through.Tracked && !v.State.Filling && v.Waited.Milliseconds() > cut.Margin
-	if names != nil && settled && !v.OldBrokers {
+	settled := !v.State.Filling && v.Waited.Milliseconds() > cut.Margin
+	if names != nil && settled {
 		add(&out, "The source doesn't confirm the end offsets of: %s. A promotion would take transactions and groups back to when it last did. Check that these partitions have min.insync.replicas there, and that the link may describe their topics.", few(names))
 	}
 	return out

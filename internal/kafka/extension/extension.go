@@ -46,7 +46,6 @@ var (
 	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	ListedAborts    = field("ListOffsets, partition", 18520)
-	DoubtedOffsets  = field("ListOffsets, partition", 18521) // only 0.5.0 sends it
 	LogBorder       = field("ListOffsets, partition", 18522)
 	FetchBorder     = field("Fetch, partition", 18519)
 	GapEpochs       = field("Fetch, partition", 18520)
@@ -64,6 +63,9 @@ var (
 	LagFacts        = field("ListGroups", 18631)
 	LostLog         = field("Vote, partition", 18519)
 )
+
+// Reserved tags have had a meaning, and must not get another one.
+var _ = field("ListOffsets, partition", 18521)
 
 // Names with a special meaning in Kafka's own fields.
 const (

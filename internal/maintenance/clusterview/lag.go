@@ -65,7 +65,7 @@ func (s Reader) askLag(link *kgo.Broker, q lag.Query, answer *lag.Report) error 
 		return kerr.ForCode(r.ErrorCode)
 	}
 	if !extension.GroupLag.GetJSON(&r.UnknownTags, answer) {
-		return errors.New("it runs Kafka or an older release")
+		return errors.New("it runs Kafka")
 	}
 	return nil
 }

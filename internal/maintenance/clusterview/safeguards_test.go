@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 )
 
-// A controller of Kafka or of 0.3.0 stores any value.
+// A controller of Kafka stores any value.
 func TestInvalidSafeguardIsNamed(t *testing.T) {
 	for text, want := range map[string][]string{"1d": {safeguard.KeepDeletedKey}, "1000": nil, "0": nil} {
 		d := metadata.NewDelta(metadata.Empty())

@@ -73,8 +73,7 @@ func (p *Liveness) Voters(proven bool) (voters []Voter) {
 	return voters
 }
 
-// Reach returns which voters the leader can't connect to. Leaders of Kafka and of Highwater 0.4.0
-// report none.
+// Reach returns which voters the leader can't connect to. Kafka's leaders report none.
 func (p *Liveness) Reach() Reach {
 	r := Reach{Leader: kafka.BrokerID(p.newest.LeaderID)}
 	extension.UnreachedVoters.GetJSON(&p.newest.UnknownTags, &r.Unreached)

@@ -53,7 +53,7 @@ type Found struct {
 // The errors of ReportOf.
 var (
 	ErrDenied      = errors.New("the user needs the operation Alter on the cluster")
-	ErrUnsupported = errors.New("it runs Kafka or an older release, which keeps no deleted topics")
+	ErrUnsupported = errors.New("it runs Kafka, which keeps no deleted topics")
 )
 
 // ReportOf returns the report in the response to a Query.

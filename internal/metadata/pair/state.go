@@ -61,7 +61,7 @@ type State struct {
 	Switch    int64 `json:"Switch"`
 	Ready     bool  `json:"Ready"`     // the standby has everything that the frozen primary has
 	Detaching bool  `json:"Detaching"` // the promotion ends in an ordinary cluster
-	// ReadyEnds is the sum of the logs' ends when Ready was last set, or 0 if 0.4.0 has set it.
+	// ReadyEnds is the sum of the logs' ends when Ready was last set, or 0 if 0.4.0 has stored it.
 	ReadyEnds int64 `json:"ReadyEnds,omitempty"`
 
 	// Synced is the source's metadata offset at the last change that was copied, or 0 before the
@@ -87,8 +87,8 @@ type State struct {
 
 	Restore Restore `json:"Restore,omitzero"`
 
-	// StoresLists is set by each controller that stores the lists which 0.5.0 doesn't know. A
-	// broker would repeat its command to any other for ever.
+	// StoresLists is always written as true, and only the last release reads it. Without it, that
+	// release stores no incomplete copies or deletions, and revives no kept topic.
 	StoresLists bool `json:"StoresLists,omitempty"`
 	// Lists locates the lists that are not empty. Only Write sets it.
 	Lists map[List]Pieces `json:"Lists,omitempty"`
@@ -112,8 +112,10 @@ func (s *State) PromotedByRestore() bool {
 }
 
 // Through has times up to which a standby's copies are complete and committed, by the source's
-// clocks. It is zero under a controller of 0.4.0.
+// clocks. It is zero in a state that 0.4.0 has stored.
 type Through struct {
+	// Tracked is written as true, and only the last release reads it. Without it, that release
+	// promotes without a cut.
 	Tracked   bool  `json:"Tracked"`
 	All       int64 `json:"All"`
 	Decisions int64 `json:"Decisions"` // for __transaction_state

@@ -18,7 +18,7 @@ func Obeys(features []metadata.SupportedFeature) bool {
 }
 
 // IgnoringAdvice says what to do about the nodes that Ignoring returns.
-const IgnoringAdvice = "Run Highwater 0.4.0 or later on them, or unregister them with kafka-cluster.sh if they are gone."
+const IgnoringAdvice = "Run Highwater on them, or unregister them with kafka-cluster.sh if they are gone."
 
 // Ignoring returns the registered brokers and controllers that don't obey the safeguards, sorted.
 func Ignoring(image *metadata.Image) (ids []kafka.BrokerID) {

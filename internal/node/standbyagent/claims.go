@@ -50,19 +50,16 @@ func (a *Agent) ReadClocks() {
 }
 
 // readClock returns 0 if the source doesn't show its time. Kafka shows that of its active
-// controller, and Highwater 0.4.0 none. The later releases also stamp their markers.
+// controller. Only Highwater stamps its markers.
 func (a *Agent) readClock(k *known, address string) (int64, pair.Stamping) {
 	if k.state.Kafka {
 		return a.readKafkasClock(address), pair.DoesNotStamp
 	}
-	switch peer, _ := a.askPeer(k, address, standby.AskState); {
-	case peer == nil:
+	peer, _ := a.askPeer(k, address, standby.AskState)
+	if peer == nil {
 		return 0, pair.MayStamp
-	case peer.Now == 0:
-		return 0, pair.DoesNotStamp
-	default:
-		return peer.Now, pair.Stamps
 	}
+	return peer.Now, pair.Stamps
 }
 
 func (a *Agent) readKafkasClock(address string) int64 {
@@ -216,7 +213,7 @@ func (c *Copier) askNewLeaders(address string) {
 // commit, the input is needed again.
 func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start kafka.Offset) {
 	switches := k.state.Switch != 0 && k.state.Through.Equal == k.state.Switch
-	if source <= p.Log().LogStartOffset() || switches || !k.state.Through.Tracked {
+	if source <= p.Log().LogStartOffset() || switches {
 		return source
 	}
 	if p.Log().Dir().Space().Full() {
@@ -284,7 +281,7 @@ func (a *Agent) releaseCleaners(k *known) {
 	}
 	now := a.o.Now().UnixMilli() + k.clocks.Range().Most
 	a.stable.time = min(a.stable.time, now) // a clock may have been set back
-	if k.clocks == nil || (k.state.Through.Tracked && k.state.Through.Kept < a.stable.time) {
+	if k.clocks == nil || k.state.Through.Kept < a.stable.time {
 		return
 	}
 	next := stableOffsets{now, map[*storage.Log]kafka.Offset{}}

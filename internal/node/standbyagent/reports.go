@@ -255,7 +255,6 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 	out, newest := &standby.Answer{Reports: []standby.Report{}}, map[kafka.TopicIDPartition]standby.Report{}
 	for i, b := range answers {
 		out.Listed = max(out.Listed, b.Listed)
-		out.OldBrokers = out.OldBrokers || (b.State.Version != 0 && b.Now == 0)
 		out.Tails, out.Problems = append(out.Tails, b.Tails...), append(out.Problems, b.Problems...)
 		for _, r := range b.Reports {
 			r.Leader = ids[i]
@@ -282,26 +281,18 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 	}
 	standby.MarkIncomplete(k.image, out.Reports)
 	if q.Kept {
-		out.Kept, out.Brokers050 = mergeKept(ids, answers)
+		out.Kept = mergeKept(answers)
 	}
 	return out
 }
 
-// mergeKept joins the brokers' kept topics. A broker of 0.5.0 names no copies, but a revival must
-// not wait for it.
-func mergeKept(ids []kafka.BrokerID, answers []*standby.Answer) (all *kept.Report, someAreOld bool) {
+// mergeKept joins the kept topics of the brokers that have answered.
+func mergeKept(answers []*standby.Answer) *kept.Report {
 	var reports []kept.Report
-	var old []kafka.BrokerID
-	for i, b := range answers {
+	for _, b := range answers {
 		if b.Kept != nil {
 			reports = append(reports, *b.Kept)
-		} else if b.State.Version != 0 {
-			old = append(old, ids[i])
 		}
 	}
-	all = new(kept.Merge(reports))
-	for i := range all.Topics {
-		all.Topics[i].Answered = append(all.Topics[i].Answered, old...)
-	}
-	return all, old != nil
+	return new(kept.Merge(reports))
 }

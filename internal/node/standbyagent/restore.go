@@ -59,7 +59,7 @@ func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.Res
 
 func (a *Agent) restoreCommand(c *standby.Command) (standby.Outcome, error) {
 	out, err := a.send(&standby.Command{Restore: c})
-	if errors.Is(err, standby.ErrUnsupported) || err == nil && out.Sender == nil {
+	if errors.Is(err, standby.ErrUnsupported) || (err == nil && out.Sender == nil) {
 		err = fmt.Errorf("the active controller %w", standby.ErrCannotRestore)
 	}
 	return out, err

@@ -217,7 +217,7 @@ type call struct {
 // These continue the words "broker 2".
 var (
 	errSilent    = errors.New("doesn't answer")
-	errForeign   = errors.New("runs Kafka or an older release")
+	errForeign   = errors.New("runs Kafka")
 	errDenied    = errors.New("denies ClusterAction to the coordinator")
 	errNotLeader = errors.New("isn't ready to lead it")
 )

@@ -44,8 +44,8 @@ const (
 	Barred Stage = iota
 	// Ranked replicas lead if no running replica has a better copy.
 	Ranked
-	// Unreported replicas look whole, so Kafka's rules apply. This stage is for the controllers
-	// that take Ranked for Barred: Kafka's, and Highwater's up to 0.4.0.
+	// Unreported replicas look whole, so Kafka's rules apply. This stage is for Kafka's
+	// controllers, which take Ranked for Barred.
 	Unreported
 )
 
@@ -142,8 +142,8 @@ func (f Facts) mayBeElected() bool {
 }
 
 // mayHinder reports whether a controller may mind the bar of a replica that is not trusted. Kafka's
-// leave it out of an unclean election. That of Highwater 0.4.0 elects nobody if it has a better
-// copy than the trusted one.
+// leave it out of an unclean election. Highwater's let it replace a running trusted copy early
+// only once it looks whole.
 func (f Facts) mayHinder() bool {
 	return !AllControllersCompare(f.Image) || slices.ContainsFunc(f.Partition.Trusted(), f.runs)
 }
@@ -167,14 +167,13 @@ func AllControllersCompare(image *metadata.Image) bool {
 	return comparing > 0 && others == 0
 }
 
-// NoControllerCompares reports whether every controller is known to be Kafka's, or older than
-// Highwater 0.4.0.
+// NoControllerCompares reports whether every controller is known to be Kafka's.
 func NoControllerCompares(image *metadata.Image) bool {
 	comparing, others := countControllers(image)
 	return comparing == 0 && others > 0
 }
 
-// countControllers goes by the feature of the safeguards, which came with the same release.
+// countControllers goes by the feature of the safeguards, which only Highwater registers.
 func countControllers(image *metadata.Image) (comparing, others int) {
 	for c := range image.Controllers() {
 		if safeguard.Obeys(c.Features) {

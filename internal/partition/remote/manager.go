@@ -32,8 +32,6 @@ type Options struct {
 	AwaitMetadata func(context.Context) error
 	// HoldsDeletions reports whether nothing may be deleted, as when the metadata may be too old.
 	HoldsDeletions func(*metadata.Image) bool
-	// DeletesRepeatedUploads recognizes a broker of release 0.4.0. It may be nil.
-	DeletesRepeatedUploads func(*metadata.Broker) bool
 	// OfOriginal reports whether a segment belongs to the cluster that this one was restored from.
 	// It gets the leader epoch of the partition here, and may be nil.
 	OfOriginal func(segment kafka.UUID, leader kafka.LeaderEpoch) bool

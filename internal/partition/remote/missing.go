@@ -210,23 +210,6 @@ func (m *Manager) replacementPauses(t *task) bool {
 	return m.o.Now().Sub(t.losses.failed).Abs() < m.rounds(2*maxRetryRounds)
 }
 
-// checkReleases returns an error if a leader might take a new upload of lost records for an
-// abandoned one. Its deletion could arrive after the local copy has gone.
-func (m *Manager) checkReleases(id tiered.Partition) error {
-	image := m.o.Replicas().Image()
-	t := image.TopicByID(id.TopicID)
-	if t == nil || m.o.DeletesRepeatedUploads == nil {
-		return nil
-	}
-	p, _ := t.Partition(id.Index)
-	for _, replica := range p.Replicas {
-		if b := image.Broker(replica); b != nil && m.o.DeletesRepeatedUploads(b) {
-			return fmt.Errorf("the store has lost its records, and broker %d would delete a new upload; upgrade that broker", replica)
-		}
-	}
-	return nil
-}
-
 // maxWitnesses bounds the questions of sharesStore.
 const maxWitnesses = 8
 

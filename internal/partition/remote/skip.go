@@ -203,7 +203,7 @@ func (m *Manager) uploadStandIn(ctx context.Context, k *outlook, s *standIn) err
 		return errors.New("this topic uploads nothing; set remote.log.copy.disable=false first")
 	}
 	seg, objects, err := s.build(ctx, k.id, m.o.NewID())
-	if err = cmp.Or(err, m.checkReleases(k.id)); err != nil {
+	if err != nil {
 		return err
 	}
 	shard := m.shardOf(k.id)

@@ -115,9 +115,6 @@ func (m *Manager) uploadNext(ctx context.Context, t *task) (done bool, _ error) 
 
 // prepareAgain reports whether the local segment with the first record of lost can be uploaded.
 func (m *Manager) prepareAgain(ctx context.Context, u *upload, lost tiered.Span) (ready bool, _ error) {
-	if err := m.checkReleases(u.id); err != nil {
-		return false, err
-	}
 	if _, leads := u.task.leading(); !leads {
 		if err := m.sharesStore(ctx, u.outlook, lost.Segment); err != nil {
 			return false, err

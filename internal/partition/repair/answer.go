@@ -21,7 +21,7 @@ type Answer struct {
 	// is NoEnd beyond the end of the log.
 	Resume kafka.Offset
 	// GapEnd, if it is above the requested offset, is the log end of a follower that has no batch
-	// from that offset on. Kafka and Highwater 0.3.0 give an empty answer there instead.
+	// from that offset on. Kafka gives an empty answer there instead.
 	GapEnd kafka.Offset
 }
 

@@ -15,11 +15,11 @@ type Replicas struct {
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
 	// StartOf returns a replica's log start offset.
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
-	// BorderOf returns a replica's border. Kafka and Highwater 0.5.0 send none. Theirs is above all
-	// offsets if the partition is known to be compacted, and otherwise 0.
+	// BorderOf returns a replica's border. Kafka sends none. Its border is above all offsets
+	// if the partition is known to be compacted, and otherwise 0.
 	BorderOf func(kafka.BrokerID) (b border.Border, sent bool, _ error)
 	// NextAborts asks a replica for each producer's next abort from the start of a span on, if
-	// its transaction begins before the span's end. Kafka and Highwater 0.4.0 name none.
+	// its transaction begins before the span's end. Kafka names none.
 	NextAborts func(kafka.BrokerID, Span) ([]ListedAbort, error)
 	Refused    Refusals
 

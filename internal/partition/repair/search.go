@@ -23,7 +23,7 @@ func (r *Replicas) firstHeld(id kafka.BrokerID, s Span) (kafka.Offset, error) {
 		try := low
 		if low-from >= singleSteps {
 			if r.planned.Kind == Missing {
-				return low, fmt.Errorf("%s doesn't say where its damage at offset %d ends; run Highwater 0.4.0 or later there", Name(id), from)
+				return low, fmt.Errorf("%s doesn't say where its damage at offset %d ends; run Highwater there", Name(id), from)
 			}
 			try += min((low-from)/stepShare, (high-low)/2)
 		}

@@ -98,8 +98,8 @@ type Fetched struct {
 	GapEpochs     []logfile.EpochStart
 }
 
-// source returns what a log learns of the leader's border. Kafka and Highwater 0.5.0 send none. In
-// a compacted topic, their high watermark stands in, so that not each response raises the border.
+// source returns what a log learns of the leader's border. Kafka sends none. In a compacted topic,
+// its high watermark stands in, so that not each response raises the border.
 func (f Fetched) source(log *storage.Log) border.Source {
 	if !f.Border.Sent && log.Config().Compact {
 		return border.Source{Offset: f.HighWatermark}

@@ -47,8 +47,8 @@ func (r *Replica) applyLiveness(now time.Time, silent []kafka.BrokerID) {
 // It first waits for a session, because a follower that can't reach the controller either must not
 // become the leader. But it doesn't wait until they count as lagging.
 //
-// The others must meet min.insync.replicas and the rule for racks, because a controller of 0.3.0
-// also removes this replica from the ELR.
+// The others must meet min.insync.replicas and the rule for racks, because Kafka's controllers
+// ignore extension.SameLog, which keeps this replica in the ELR.
 func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since time.Time) {
 	if len(followers) == 0 || now.Sub(since) < min(s.opts.Session+time.Second, s.opts.LagMax/4*3) {
 		return

@@ -3,10 +3,10 @@ package replica
 // After a restore, a log can have higher leader epochs than the metadata. Replication and clients
 // rely on rising epochs. So before such a replica leads, it asks the controller for a higher one.
 //
-// Controllers of Kafka and Highwater 0.4.0 ignore that. The replica then leads in the lower epoch,
-// as in Kafka, and its history drops the higher ones (storage/epoch_doubts.go). Kafka's followers
-// get stuck at such a log. Here the leader compares the batches themselves, and followers copy
-// batches from a higher epoch once they know that the leader really has them.
+// Kafka's controllers ignore that. The replica then leads in the lower epoch, as in Kafka, and its
+// history drops the higher ones (storage/epoch_doubts.go). Kafka's followers get stuck at such a
+// log. Here the leader compares the batches themselves, and followers copy batches from a higher
+// epoch once they know that the leader really has them.
 
 import (
 	"fmt"

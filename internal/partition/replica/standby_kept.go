@@ -32,7 +32,7 @@ func DeletedBelow(log *storage.Log, d pair.Deletion) kafka.Offset {
 func (r *Replica) applyDeletionsLocked(p *pairing) error {
 	log := r.Log()
 	for _, d := range p.deletions[r.key()] {
-		if d.Heard != 0 { // a controller of 0.5.0 has left it undecided
+		if d.Heard != 0 { // undecided, in a promotion that 0.5.0 has stored
 			continue
 		}
 		if _, err := log.AdvanceStartOffset(min(DeletedBelow(log, d), log.HighWatermark())); err != nil {

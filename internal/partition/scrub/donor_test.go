@@ -23,7 +23,7 @@ func TestCutAboveUncheckedGap(t *testing.T) {
 		w.script("a b c |", "a", "", "")
 		n.clean()
 		w.script("d -a e | f", "-a", "", "")
-		n.whileStopped(func() { w.must(n.disk.Remove(logPath + "/" + logfile.BorderFile)) }) // as 0.5.0 does
+		n.whileStopped(func() { w.must(n.disk.Remove(logPath + "/" + logfile.BorderFile)) }) // as Kafka does
 		n.purge(false, 0)
 		w.setISR(2, 1, 3)
 		n.steps(15)
@@ -95,24 +95,6 @@ func TestDonorRepairedDuringCopy(t *testing.T) {
 		if keys := n.keys(); !*repaired || slices.Contains(keys, "a") && !slices.Contains(keys, "-a") {
 			w.failf("the log has %v; the donor was repaired meanwhile: %v", keys, *repaired)
 		}
-	})
-}
-
-// 0.5.0 serves a segment in which it knows that a batch may have moved, and only says so.
-func TestDonorDoubtsItsOffsets(t *testing.T) {
-	inWorld(t, true, func(w *world, n *node) {
-		w.script("a | b -b c | d", "", "b -b", "b -b")
-		n.purge(false, 1)
-		donor := w.nodes[1]
-		donor.sendsNoBorder, donor.doubtsOffsets = true, true
-		w.setISR(2, 1)
-		n.steps(15)
-		if n.log().Damage() == nil {
-			w.failf("the log was copied from a replica that doubts its offsets")
-		}
-		donor.doubtsOffsets = false
-		n.steps(30)
-		n.verify()
 	})
 }
 

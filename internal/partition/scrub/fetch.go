@@ -90,9 +90,6 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 		if extension.LogBorder.GetJSON(&p.UnknownTags, &b) {
 			return b, true, err
 		}
-		if extension.DoubtedOffsets.IsSet(&p.UnknownTags) {
-			return b, false, errors.New("it says that one of its batches may have moved")
-		}
 		if extension.CompactedLog.IsSet(&p.UnknownTags) || l.Compacted() || l.Border().Offset > l.LogStartOffset() {
 			return border.Border{Offset: repair.NoEnd}, false, err
 		}

@@ -74,10 +74,8 @@ type node struct {
 	checker   *Checker
 	repairer  *Repairer
 	reported  []kafka.DirectoryID // to the controller
-	// sendsNoBorder makes it answer like Highwater 0.5.0.
+	// sendsNoBorder makes it answer like Kafka.
 	sendsNoBorder bool
-	// doubtsOffsets makes it say, like 0.5.0, that one of its batches may have moved.
-	doubtsOffsets bool
 }
 
 func newWorld(t testing.TB, seed uint64, compact bool) *world {
@@ -251,7 +249,6 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 			start.Offset = offset
 		}
 		extension.CompactedLog.SetIf(&start.UnknownTags, n.log().Compacted())
-		extension.DoubtedOffsets.SetIf(&start.UnknownTags, n.doubtsOffsets)
 		if !n.sendsNoBorder {
 			extension.LogBorder.SetJSON(&start.UnknownTags, n.log().Border())
 		}

@@ -22,19 +22,18 @@ import (
 
 // Options configures a Loop.
 type Options struct {
-	ID                     kafka.BrokerID
-	Config                 func() *config.Broker
-	Replicas               func() *replica.Set
-	Store                  tiered.Store
-	Cache                  config.RemoteCache
-	ResponseBytes          int64 // for remote records that wait for their clients
-	MaxCopiers             int   // see remote.Options
-	FS                     vfs.FS
-	Catalog                CatalogSettings
-	HoldsDeletions         func(*metadata.Image) bool
-	RecoveryEpochStep      kafka.LeaderEpoch
-	DeletesRepeatedUploads func(*metadata.Broker) bool
-	OfOriginal             func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
+	ID                kafka.BrokerID
+	Config            func() *config.Broker
+	Replicas          func() *replica.Set
+	Store             tiered.Store
+	Cache             config.RemoteCache
+	ResponseBytes     int64 // for remote records that wait for their clients
+	MaxCopiers        int   // see remote.Options
+	FS                vfs.FS
+	Catalog           CatalogSettings
+	HoldsDeletions    func(*metadata.Image) bool
+	RecoveryEpochStep kafka.LeaderEpoch
+	OfOriginal        func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
 	// Send sends a request to a broker, and Ask to the active controller.
 	Send  func(to kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error))
 	Ask   func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error))
@@ -59,8 +58,7 @@ func New(o Options) *Loop {
 	l.Manager = remote.New(remote.Options{
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
-		DeletesRepeatedUploads: o.DeletesRepeatedUploads, OfOriginal: o.OfOriginal,
-		MaxCopiers: o.MaxCopiers, Reads: readOptions(&l.o), Await: awaitEnd,
+		OfOriginal: o.OfOriginal, MaxCopiers: o.MaxCopiers, Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})
 	return l

@@ -1,8 +1,8 @@
 package objstore
 
 // A request names its bucket in the path, or in the host name. If the options don't say which,
-// Aiven's plug-in uses the host name, and release 0.4.0 used the path for most servers but AWS.
-// The configs of both must work, so requests use the path until the server refuses one.
+// Aiven's plug-in uses the host name, but many servers other than AWS only know the path. Both
+// kinds must work, so requests use the path until the server refuses one.
 //
 // It would be wrong to simply repeat that request with the host name. A server that ignores host
 // names takes the beginning of the key for the bucket. It could then store the object in another
