@@ -15,7 +15,5 @@
 // All clients and Kafka's tools share one JVM. Highwater's clusters run in parallel. With -kafka,
 // one cluster runs at a time, and there are at most five JVMs.
 //
-// TestProduction runs the commands of the production guide. It needs openssl, curl and promtool.
-//
 // Start reading at TestFailures.
 package guides

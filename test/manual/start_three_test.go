@@ -82,7 +82,7 @@ func newThreeHosts(t *testing.T) *threeHosts {
 		command := []string{"env", "-C", home, "../highwater", "server-start", "etc/highwater/server.properties"}
 		h.nodes.Open(peer.Existing{Software: peer.Highwater, ID: id, Home: home, Command: command})
 	}
-	h.sh.Env = []string{"HOSTS=" + h.sh.Dir, "STAND_INS=" + tree.Path("test/guides/testdata/hosts.sh"), "no_proxy=*"}
+	h.sh.Env = []string{"HOSTS=" + h.sh.Dir, "STAND_INS=" + tree.Path("test/manual/testdata/hosts.sh"), "no_proxy=*"}
 	h.sh.Prelude = "set -euo pipefail; source \"$STAND_INS\"\n" + Block(t, threeNodesGuide, "HIGHWATER_BOOTSTRAP_SERVER=")
 	return h
 }

@@ -1,6 +1,6 @@
 //go:build integration
 
-package guides
+package manual
 
 import (
 	"context"
@@ -16,7 +16,6 @@ import (
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
-	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -34,23 +33,23 @@ func TestProduction(t *testing.T) {
 		s.startNodes()
 	}
 
-	sh := &manual.Shell{Exec: func(command string) (string, int) {
+	sh := &Shell{Exec: func(command string) (string, int) {
 		out, err := s.run(s.local.Replace(command))
 		if err != nil {
 			return out, 1
 		}
 		return out, 0
 	}}
-	page := sh.Open(t, productionGuide, manual.Vary(`\b10[123]\b`)) // any controller may be active
-	page.Await("describe --replication", manual.Shows(`(?s)Leader(.*Follower){2}(.*Observer){3}`), manual.VaryColumns("NodeId", "LogEndOffset", "Lag"))
-	page.Await("doctor", manual.Shows("All replicas and controllers are in sync"))
+	page := sh.Open(t, productionGuide, Vary(`\b10[123]\b`)) // any controller may be active
+	page.Await("describe --replication", Shows(`(?s)Leader(.*Follower){2}(.*Observer){3}`), VaryColumns("NodeId", "LogEndOffset", "Lag"))
+	page.Await("doctor", Shows("All replicas and controllers are in sync"))
 	page.Once("--create")
 	page.Once("--alter")
 	page.Once("acls")
 	page.Await("console-producer")
-	page.Await("console-consumer", manual.Shows("Hello\n"))
-	page.Await("curl", manual.Shows(`(highwater_ready 1\n){6}`))
-	page.Once("promtool", manual.Shows(`SUCCESS: \d\d rules found`), manual.Vary(`\d\d rules`))
+	page.Await("console-consumer", Shows("Hello\n"))
+	page.Await("curl", Shows(`(highwater_ready 1\n){6}`))
+	page.Once("promtool", Shows(`SUCCESS: \d\d rules found`), Vary(`\d\d rules`))
 	page.Done()
 
 	s.await("highwater topics --describe --topic orders", `ReplicationFactor: 3.*min.insync.replicas=2`)
@@ -111,7 +110,7 @@ func (s *site) run(commands string) (string, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Patience)
 	defer cancel()
 	script := "source \"$1\"\n" + s.blocks[0] + commands
-	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", script, "bash", tree.Path("test/guides/testdata/hosts.sh"))
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", script, "bash", tree.Path("test/manual/testdata/hosts.sh"))
 	cmd.Dir, cmd.WaitDelay = s.dir, time.Minute
 	cmd.Env = []string{"HOSTS=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()
@@ -140,11 +139,6 @@ func (s *site) startNodes() {
 		command := []string{"env", "-C", home, s.binary, "server-start", "etc/highwater/server.properties"}
 		n := s.nodes.Open(peer.Existing{Software: peer.Highwater, ID: i + 1, Home: home, Command: command})
 		s.nodes.Start(n)
-		wait.For(s.t, "the start of "+host, func() error {
-			if out := n.Output(); !strings.Contains(out, "Kafka Server started") {
-				return fmt.Errorf("its log:\n%s", tail(out))
-			}
-			return nil
-		})
+		awaitLogOf(s.t, n, "Kafka Server started")
 	}
 }
