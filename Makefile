@@ -29,9 +29,9 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 	if [ "$$(id -u)" = 0 ]; then HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -modelled; \
 		else echo "the rows on modelled hardware are left out: they need root"; fi
 
-record: ## asks the real Kafka again for the answers that test/compat and test/oldclients expect
-	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
-	go test -tags integration -count=1 ./test/oldclients -run 'TestAnswers|TestVersions' -parallel 1 -kafka -record
+record: ## asks the real Kafka again for the answers that test/compat/api and test/compat/oldclients expect
+	go test -tags integration -count=1 -timeout 30m ./test/compat/api -broker=kafka -record
+	go test -tags integration -count=1 ./test/compat/oldclients -run 'TestAnswers|TestVersions' -parallel 1 -kafka -record
 
 console: ## internal/observe/console/dist, from web; needs Node.js
 	cd web && npm ci && npm run format && npm run build
@@ -83,8 +83,8 @@ SEED := $(or $(SEED),$(shell date +%s))
 long := HIGHWATER_SEEDS=all go test -tags integration,system -count=1 -timeout 3h -v
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
-	$(long) -p 1 ./test/chaos ./test/takeover -seed $(SEED)
-	$(long) -p 1 ./test/compat ./test/guides ./test/logs ./test/replay ./test/manual/...
+	$(long) -p 1 ./test/chaos ./test/compat/takeover -seed $(SEED)
+	$(long) -p 1 ./test/compat/api ./test/faults/scenarios ./test/observe/logs ./test/compat/replay ./test/manual/...
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
@@ -114,7 +114,7 @@ rot: ## damages segments, in the simulator and under load; about an hour
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 	$(long) ./test/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	$(long) ./test/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
+	$(long) ./test/compat/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
 	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
@@ -128,7 +128,7 @@ faults: ## the history test with 22 faults of each of the 17 kinds, and one of e
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
 
 drills: ## the same disasters for Kafka and for Highwater, which must not do worse; a quarter of an hour
-	$(long) ./test/drills -parallel 4 $(ARGS)
+	$(long) ./test/faults/drills -parallel 4 $(ARGS)
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 40 minutes
 	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
@@ -167,35 +167,35 @@ together: ## all features at once: in the simulator, and in the history test wit
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
 unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
-	$(long) ./test/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
+	$(long) ./test/faults/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
 
 overload: ## too little CPU, frozen and saturated volumes, and a full link; a quarter of an hour
-	$(long) ./test/scale $(ARGS)
+	$(long) ./test/scale/overload $(ARGS)
 
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
-	$(long) ./test/growth -run TestSoak -soak 2h $(ARGS)
+	$(long) ./test/scale/growth -run TestSoak -soak 2h $(ARGS)
 
 year: ## under a fast clock, one node lives for a year, and three with a tiered topic or a standby; they must be as good as new; an hour
-	$(long) ./test/year -timed -days 365 $(ARGS)
-	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
-	$(long) ./test/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
+	$(long) ./test/scale/year -timed -days 365 $(ARGS)
+	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
+	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
 
 size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 35 minutes
-	$(long) ./test/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
+	$(long) ./test/scale/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
 	$(long) ./test/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
-	$(long) ./test/takeover -seed $(SEED) -run Compact -compact-all
+	$(long) ./test/compat/takeover -seed $(SEED) -run Compact -compact-all
 
 old-clients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
-	$(long) ./test/oldclients -parallel 8
-	$(long) ./test/oldclients -parallel 8 -short -kafka
+	$(long) ./test/compat/oldclients -parallel 8
+	$(long) ./test/compat/oldclients -parallel 8 -short -kafka
 
 lag: ## real consumers lag for each cause, and healthy ones raise no alert during rolling restarts; 13 minutes
-	$(long) ./test/dashboards -run 'LagCauses|HealthyGroups' -lag 10m
+	$(long) ./test/observe/metrics -run 'LagCauses|HealthyGroups' -lag 10m
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000
@@ -207,20 +207,20 @@ mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills
 
 migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
-	$(long) ./test/migration -seed $(SEED) -run 'TestMigration$$' -kafka 3.6.0
-	$(long) ./test/migration -seed $(SEED) -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
+	$(long) ./test/zookeeper -seed $(SEED) -run 'TestMigration$$' -kafka 3.6.0
+	$(long) ./test/zookeeper -seed $(SEED) -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
-	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'
+	$(long) ./test/faults/scenarios -kafka -older='$(abspath $(OLDER))'
 
 counters: ## the metrics next to Kafka's under the same load, and the time for a scrape of 10,000 partitions
-	$(long) ./test/dashboards -run 'Counters|ScrapeTime' -kafka -partitions 10000
+	$(long) ./test/observe/metrics -run 'Counters|ScrapeTime' -kafka -partitions 10000
 
 rule-files: ## jmx_exporter's series next to the real agent's, and the time for 10,000 partitions; RULES=directory
-	$(long) ./test/dashboards -run RuleFile -rules '$(abspath $(or $(RULES),test/dashboards/testdata/rules))' -partitions 10000
+	$(long) ./test/observe/metrics -run RuleFile -rules '$(abspath $(or $(RULES),test/observe/metrics/testdata/rules))' -partitions 10000
 
 extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
-	$(long) ./test/extremes -seed $(SEED) -requests 1000000 -list-length 200000
+	$(long) ./test/faults/extremes -seed $(SEED) -requests 1000000 -list-length 200000
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
@@ -229,10 +229,10 @@ oauth: ## asks Strimzi's OAuth library in Kafka again for its verdicts on tokens
 	$(long) ./test/security -run StrimziOAuth -record-oauth
 
 containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
-	$(long) ./test/containers -campaign
+	$(long) ./test/deploy/containers -campaign
 
 kubernetes: ## the Helm chart and pods like Strimzi's on a real Kubernetes, under load; needs micromamba; 20 minutes
-	$(long) ./test/kubernetes -cluster
+	$(long) ./test/deploy/kubernetes -cluster
 
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz

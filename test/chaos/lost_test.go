@@ -158,7 +158,7 @@ var mayMiss = regexp.MustCompile(`Changes after offset (\d+) \((\S+)\) may be mi
 // within ten seconds of the command's start, and must have everything that the third one had.
 func TestLostQuorum(t *testing.T) {
 	if peer.Software(*brokerFlag) == peer.Kafka {
-		t.Log("test/takeover has the test with Kafka's directories")
+		t.Log("test/compat/takeover has the test with Kafka's directories")
 		return
 	}
 	rng := random(t)

@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// Member is a running program from test/oldclients/clients. It writes the lines of its input to a
-// topic, and reads them in a group. test/oldclients/doc.go has the details.
+// Member is a running program from test/compat/oldclients/clients. It writes the lines of its input to a
+// topic, and reads them in a group. test/compat/oldclients/doc.go has the details.
 type Member struct {
 	Input io.WriteCloser
 
@@ -29,7 +29,7 @@ type Member struct {
 }
 
 func memberSource(name string) string {
-	return filepath.Join(tree.Path("test/oldclients/clients"), name)
+	return filepath.Join(tree.Path("test/compat/oldclients/clients"), name)
 }
 
 var installedMembers = sync.OnceValues(func() (string, error) { return output(exec.Command(memberSource("install"))) })

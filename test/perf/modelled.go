@@ -1,6 +1,6 @@
 package main
 
-// These rows run the scenarios of test/scale on modelled volumes, links and CPU quotas. Each figure
+// These rows run the scenarios of test/scale/overload on modelled volumes, links and CPU quotas. Each figure
 // is from one run on a new cluster. The contenders take turns, except while they only wait.
 
 import (
@@ -14,7 +14,7 @@ import (
 
 	"github.com/highwater/highwater/test/peer"
 	"github.com/highwater/highwater/test/rig"
-	"github.com/highwater/highwater/test/scale"
+	"github.com/highwater/highwater/test/scale/overload"
 )
 
 // reading is one figure of a scenario.
@@ -38,52 +38,52 @@ func (r reading) String() string {
 
 type scenario struct {
 	name string
-	run  func(*scale.Bed, *options) []reading
+	run  func(*overload.Bed, *options) []reading
 }
 
 var scenarios = []scenario{
-	{"frozen", func(b *scale.Bed, _ *options) []reading {
-		threads, failed := scale.FrozenDisk(b)
+	{"frozen", func(b *overload.Bed, _ *options) []reading {
+		threads, failed := overload.FrozenDisk(b)
 		return []reading{
 			{Name: "threads", Goal: "< 200", Value: float64(threads)},
 			{Name: "failed writes, of 1,500", Goal: "0", Value: float64(failed)},
 		}
 	}},
-	{"overload", func(b *scale.Bed, o *options) []reading {
-		got := scale.Overload(b, 2, o.load)
+	{"overload", func(b *overload.Bed, o *options) []reading {
+		got := overload.Overload(b, 2, o.load)
 		return append(changeReadings(got.Changes),
 			reading{Name: "best throughput, batches/s", Value: got.Best},
 			reading{Name: "under overload, % of that", Goal: "≥ 80", Value: 100 * got.Rate / got.Best},
 			reading{Name: "assignments that a group lost", Goal: "0", Value: float64(got.Rebalances)},
-			reading{Name: "a frozen node leaves the ISRs, s", Goal: "≤ 3", Value: got.Noticed.Seconds(), GaveUp: got.Noticed == scale.NoticeLimit},
+			reading{Name: "a frozen node leaves the ISRs, s", Goal: "≤ 3", Value: got.Noticed.Seconds(), GaveUp: got.Noticed == overload.NoticeLimit},
 		)
 	}},
-	{"reassignment", func(b *scale.Bed, _ *options) []reading {
-		slowest, rate := scale.Reassignment(b)
+	{"reassignment", func(b *overload.Bed, _ *options) []reading {
+		slowest, rate := overload.Reassignment(b)
 		return []reading{
 			{Name: "slowest write, s", Goal: "≤ 0.2", Value: slowest.Seconds()},
 			{Name: "the copy, MB/s", Value: rate},
 		}
 	}},
-	{"saturated", func(b *scale.Bed, o *options) []reading {
-		got := scale.SaturatedVolume(b, o.load)
+	{"saturated", func(b *overload.Bed, o *options) []reading {
+		got := overload.SaturatedVolume(b, o.load)
 		return append(changeReadings(got.Changes),
 			reading{Name: "slowest write, s", Goal: "< 0.5", Value: got.SlowestWrite.Seconds()},
 			reading{Name: "the readers, MB/s", Value: got.MBPerSecond},
 		)
 	}},
-	{"seek", func(b *scale.Bed, _ *options) []reading {
-		alone, seeking := scale.Seek(b)
+	{"seek", func(b *overload.Bed, _ *options) []reading {
+		alone, seeking := overload.Seek(b)
 		return []reading{
 			{Name: "slowest write alone, ms", Value: 1000 * alone.Seconds()},
 			{Name: "beside a seek, ms", Goal: "the same", Value: 1000 * seeking.Seconds()},
 		}
 	}},
-	{"kill", func(b *scale.Bed, _ *options) []reading {
-		return []reading{{Name: "% of the active segments read", Goal: "< 5", Value: 100 * scale.StartAfterKill(b)}}
+	{"kill", func(b *overload.Bed, _ *options) []reading {
+		return []reading{{Name: "% of the active segments read", Goal: "< 5", Value: 100 * overload.StartAfterKill(b)}}
 	}},
-	{"terabyte", func(b *scale.Bed, o *options) []reading {
-		got := scale.StartWithTerabyte(b, o.giveUp)
+	{"terabyte", func(b *overload.Bed, o *options) []reading {
+		got := overload.StartWithTerabyte(b, o.giveUp)
 		return []reading{
 			{Name: "start after a kill, s", Goal: "≤ 60", Value: got.Time.Seconds(), GaveUp: got.GaveUp},
 			{Name: "disk reads", Value: float64(got.Reads), GaveUp: got.GaveUp},
@@ -91,28 +91,28 @@ var scenarios = []scenario{
 			{Name: "logs to read in full, of 2,000", Value: float64(got.Unsynced)},
 		}
 	}},
-	{"replay", func(b *scale.Bed, _ *options) []reading {
-		uncommitted, committed := scale.Replay(b)
+	{"replay", func(b *overload.Bed, _ *options) []reading {
+		uncommitted, committed := overload.Replay(b)
 		return []reading{
-			{Name: "read_committed, MB/s", Goal: "≥ 100", Value: scale.ReplayMB / committed.Time.Seconds()},
-			{Name: "read_committed, disk reads per MB", Value: float64(committed.Reads) / scale.ReplayMB},
-			{Name: "read_uncommitted, MB/s", Value: scale.ReplayMB / uncommitted.Time.Seconds()},
-			{Name: "read_uncommitted, disk reads per MB", Value: float64(uncommitted.Reads) / scale.ReplayMB},
+			{Name: "read_committed, MB/s", Goal: "≥ 100", Value: overload.ReplayMB / committed.Time.Seconds()},
+			{Name: "read_committed, disk reads per MB", Value: float64(committed.Reads) / overload.ReplayMB},
+			{Name: "read_uncommitted, MB/s", Value: overload.ReplayMB / uncommitted.Time.Seconds()},
+			{Name: "read_uncommitted, disk reads per MB", Value: float64(uncommitted.Reads) / overload.ReplayMB},
 		}
 	}},
-	{"search", func(b *scale.Bed, _ *options) []reading {
-		got := scale.SearchByTime(b)
+	{"search", func(b *overload.Bed, _ *options) []reading {
+		got := overload.SearchByTime(b)
 		return []reading{
-			{Name: "disk reads for each segment", Goal: "≤ 1", Value: float64(got.Reads) / scale.SearchedSegments},
+			{Name: "disk reads for each segment", Goal: "≤ 1", Value: float64(got.Reads) / overload.SearchedSegments},
 			{Name: "200 segments, s", Value: got.Time.Seconds()},
 		}
 	}},
-	{"link", func(b *scale.Bed, _ *options) []reading {
-		return []reading{{Name: "a new replica at 60 ms, MB/s", Goal: "≥ 45", Value: scale.LongLink(b)}}
+	{"link", func(b *overload.Bed, _ *options) []reading {
+		return []reading{{Name: "a new replica at 60 ms, MB/s", Goal: "≥ 45", Value: overload.LongLink(b)}}
 	}},
 }
 
-func changeReadings(c scale.Changes) []reading {
+func changeReadings(c overload.Changes) []reading {
 	return []reading{
 		{Name: "changes of a leader", Goal: "0", Value: float64(c.Leaders)},
 		{Name: "changes of an ISR", Goal: "0", Value: float64(c.ISRs)},
@@ -137,7 +137,7 @@ func modelled(o *options, out io.Writer) (*report, error) {
 			return nil, fmt.Errorf("install Kafka: %w: %s", err, text)
 		}
 	}
-	if err := scale.Prepare(); err != nil {
+	if err := overload.Prepare(); err != nil {
 		return nil, err
 	}
 	rep := &report{Machine: machine(), Rounds: 1, Modelled: map[string][][]reading{}}
@@ -176,7 +176,7 @@ func (s scenario) runAll(o *options, contenders []contender, turn sync.Locker) (
 	var running sync.WaitGroup
 	for i, c := range contenders {
 		running.Go(func() {
-			err := scale.Run(c.Options, turn, func(b *scale.Bed) {
+			err := overload.Run(c.Options, turn, func(b *overload.Bed) {
 				begin := time.Now()
 				columns[i] = s.run(b, o)
 				fmt.Fprintf(os.Stderr, "%s, %s: %v after %.0f s\n", s.name, c.name, columns[i], time.Since(begin).Seconds())

@@ -4,7 +4,7 @@
 // a killed node. The files are testdata/data/highwater-*. TestFormats pins the names in what we
 // store and send.
 //
-// TestUpgrade in package guides upgrades a running cluster node by node.
+// TestUpgrade in package scenarios upgrades a running cluster node by node.
 //
 // Start reading at TestReleases. Goroutines end with the test.
 package upgrade

@@ -18,7 +18,7 @@ import (
 )
 
 // TestMetadataShell compares the output of commands with that of Kafka's shell. The cases that fail
-// are in test/golden.
+// are in test/compat/tools.
 func TestMetadataShell(t *testing.T) {
 	var cases []dumpCase
 	fixture.JSON(t, "golden/tools/metadata-shell.json", &cases)

@@ -32,7 +32,7 @@ import (
 )
 
 // world has a stand-in for the Kubernetes API, and a model of a cluster in which each change
-// completes at once. test/kubernetes has the real ones.
+// completes at once. test/deploy/kubernetes has the real ones.
 type world struct {
 	*testing.T
 	server  *httptest.Server

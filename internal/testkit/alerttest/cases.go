@@ -31,7 +31,7 @@ type Rule struct{ Alert, Expr string }
 
 // Files returns the paths of all files with cases.
 func Files() []string {
-	files, _ := filepath.Glob(tree.Path("test/dashboards/testdata") + "/*-alerts.yaml") // the pattern is valid
+	files, _ := filepath.Glob(tree.Path("test/observe/metrics/testdata") + "/*-alerts.yaml") // the pattern is valid
 	return files
 }
 

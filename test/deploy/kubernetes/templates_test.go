@@ -1,0 +1,132 @@
+//go:build system
+
+package kubernetes
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
+)
+
+func TestTemplates(t *testing.T) {
+	helm, err := exec.Command(tree.Path("test/deploy/kubernetes/cluster"), "helm").Output()
+	if err != nil {
+		t.Fatalf("install helm: %v", err)
+	}
+	f := func(command, values string, succeeds bool, wants ...string) string {
+		t.Helper()
+		args := append(strings.Fields(command), tree.Path("deploy/helm"), "--set", "image.repository=highwater")
+		for v := range strings.FieldsSeq(values) {
+			args = append(args, "--set", v)
+		}
+		out, err := exec.Command(strings.TrimSpace(string(helm)), args...).CombinedOutput()
+		for _, want := range wants {
+			if (err == nil) != succeeds || !strings.Contains(string(out), want) {
+				t.Errorf("%s: want %q, got %v:\n%s", values, want, err, out)
+			}
+		}
+		return string(out)
+	}
+	const all = "controllers.separate=true tls.secret=a sasl.secret=b racks.enabled=true metrics.podMonitor.enabled=true requireSeparateHosts=true " +
+		`external.type=LoadBalancer external.annotations.name=b{id} image.pullSecrets={c} controllers.nodeSelector.pool=small extraVolumes[0].name=more`
+	f("lint --strict", "", true, "0 chart(s) failed")
+	f("lint --strict", all, true, "0 chart(s) failed")
+	f("template a", all, true, "kind: PodMonitor", `{"name":"b2"}`, `storage: "2Gi"`, `storage: "10Gi"`, `{"pool":"small"}`, "requiredDuringScheduling")
+	f("template a", "nodes=2", true, `\"voters\":1`, `\"replicas\":2`)
+	f("template a", "nodes=4 controllers.count=5", true, `\"voters\":3`, `\"replicas\":3`)
+	f("template a", "disruptionBudget.catchUpSeconds=null", true, `"/readyz?catch-up-seconds=1800"`) // as with --reuse-values
+	f("template a", "disruptionBudget.catchUpSeconds=0", true, `"/readyz?catch-up-seconds=0"`)
+	f("template a", "config.a=$(B)", true, "$$(B)")
+	f("template a", "extraVolumeMounts[0].name=more", true, "- name: more\n      containers:")
+
+	f("template a", `tieredStorage.bucket=old tieredStorage.region=r tieredStorage.secret=s3 config.rsm\.config\.chunk\.size=1024`, true,
+		`s3.bucket.name\":\"old\"`, `chunk.size\":1024`, `{"secretKeyRef":{"key":"AWS_SECRET_ACCESS_KEY","name":"s3"}}`)
+	f("template a", "tieredStorage=null", true, `\"config\":{}`)
+	f("template a", "tieredStorage.bucket=old", false, "needs tieredStorage.region")
+	f("template a", "tieredStorage.secret=s3", false, "need tieredStorage.bucket")
+	f("template a", "serviceAccount.annotations.role=old", true, "highwater/serviceAccount-version")
+	f("template a", "serviceAccount=null", true, "kind: ServiceAccount") // as with --reuse-values
+	accounts := f("template a -s templates/accounts.yaml", "serviceAccount.annotations.role=old", true, "  annotations:\n    role: old")
+	for object := range strings.SplitSeq(accounts, "---") {
+		ofNodes := strings.Contains(object, "kind: ServiceAccount\nmetadata:\n  name: a-highwater\n")
+		if strings.Contains(object, "role: old") != ofNodes {
+			t.Errorf("only the nodes' account must have the annotation:%s", object)
+		}
+	}
+
+	const backup = "backup.store=s3://b/east backup.region=r "
+	const fullBackup = backup + "backup.secret=put backup.keySecret=k backup.caSecret=ca backup.clientSecret=c " +
+		"backup.extraArgs={--throttle=5MB} backup.expire.keep=7d backup.expire.secret=delete " + all
+	f("lint --strict", fullBackup, true, "0 chart(s) failed")
+	run, _, _ := strings.Cut(f("template a -n n1 -s templates/backup.yaml", fullBackup, true, "kind: PodMonitor", `"name":"put"`, `"name":"delete"`,
+		`["run","--bootstrap-server","a-highwater.n1.svc.cluster.local:9092"`, `"--throttle=5MB"`, "mountPath: /etc/highwater-client",
+		`["expire","--keep","7d","--store","s3://b/east"`, `"/etc/highwater-key/key"]`), "kind: CronJob")
+	if strings.Contains(run, `"delete"`) || strings.Contains(f("template a", backup+"backup.expire=null", true, "kind: Deployment"), "CronJob") {
+		t.Error("something can delete points, although the values don't say so")
+	}
+	const backupPods = "template a -s templates/backup.yaml"
+	const extras = backup + `backup.expire.keep=7d podAnnotations.team=shop podAnnotations.container\.apparmor/highwater=a ` +
+		"extraEnv[0].name=HTTPS_PROXY extraEnv[1].name=AWS_PROFILE extraEnv[2].name=GOMEMLIMIT extraEnv[3].name=TZ extraEnv[3].value=a " +
+		"extraEnv[4].name=CPUS extraEnv[4].valueFrom.resourceFieldRef.containerName=highwater backup.extraEnv[0].name=TZ backup.extraEnv[1].name=AWS_REGION"
+	run, expiry, _ := strings.Cut(f(backupPods, extras, true, `{"prometheus.io/port":"9406","prometheus.io/scrape":"true","team":"shop"}`), "kind: CronJob")
+	const env = `env: [{"name":"HTTPS_PROXY"},{"name":"TZ"},{"name":"AWS_REGION"}]`
+	if !strings.Contains(run, env) || !strings.Contains(expiry, env) || strings.Contains(expiry, "shop") {
+		t.Errorf("both pods must get %s, and only the backup's gets podAnnotations:\n%s%s", env, run, expiry)
+	}
+	f(backupPods, backup+"extraEnv[0].name=TZ extraEnv[0].valueFrom=null", true, `"name":"TZ"`)
+	f(backupPods, backup+"backup.secret=put backup.extraEnv[0].name=AWS_ACCESS_KEY_ID", false, "keep one")
+	f(backupPods, fullBackup, true, "highwater/s3-version", "highwater/client-version", "highwater/key-version", "highwater/store-version")
+	podWithRole := func(role string) string {
+		_, pod, _ := strings.Cut(f(backupPods, backup+"backup.serviceAccountAnnotations.role="+role, true, role), "kind: Deployment")
+		return pod
+	}
+	if podWithRole("old") == podWithRole("new") {
+		t.Error("a new role doesn't replace the backup's pod")
+	}
+	f("template a", "backup=null", true, "kind: StatefulSet")
+	f("template a", "backup.store=s3://b", false, "needs backup.region")
+	f("template a", backup+"sasl.secret=b", false, "needs backup.clientSecret")
+	f("template a", backup+"backup.expire.keep=6m", false, "schema", "keep")
+
+	// Argo CD runs check before anything else exists.
+	f("template a -s templates/jobs.yaml", "", true, "serviceAccountName: a-highwater-check", "activeDeadlineSeconds: 600", "activeDeadlineSeconds: 4200",
+		"action: Ignore, onPodConditions: [{type: DisruptionTarget", "backoffLimit: 6")
+	f("template a -s templates/accounts.yaml", "", true, "helm.sh/hook-weight: \"-1\"\nroleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: a-highwater-check}")
+	const assigned = `securityContext: {"fsGroupChangePolicy":"OnRootMismatch","runAsNonRoot":true,"seccompProfile"`
+	for _, file := range []string{"jobs", "nodes"} {
+		f("template a --api-versions security.openshift.io/v1 -s templates/"+file+".yaml", "", true, assigned)
+	}
+	f("template a", "openshift=true", true, assigned)
+	f("template a", "openshift=true podSecurityContext.runAsUser=1000660000", true, `"runAsUser":1000660000`)
+	f("template a --api-versions security.openshift.io/v1", "openshift=false", true, `"runAsUser":1000`)
+	f("template a", "openshift=null jobs=null podSecurityContext=null resources=null", true, "securityContext: {}")
+	f("template a -s templates/jobs.yaml", "resources.limits.memory=1Gi", true, `{"limits":{"memory":"1Gi"},"requests":{"cpu":"10m","memory":"64Mi"}}`)
+	f("template a -s templates/jobs.yaml", "jobs.resources.limits.cpu=1", true, `resources: {"limits":{"cpu":1}}`)
+
+	inFile := func(values string) string {
+		name := filepath.Join(t.TempDir(), "values.yaml")
+		if err := os.WriteFile(name, []byte(values), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return "template a -f " + name
+	}
+	f(inFile(`config: {a: "9223372036854775807", b: 9007199254740991, c: 0.5}`), "", true, `\"9223372036854775807\"`, `:9007199254740991,`, ":0.5}")
+	f(inFile("config: {log.flush.interval.messages: 9223372036854775807}"), "", false, "config.log.flush.interval.messages; put it in quotes")
+	f(inFile("controllers: {config: {a: -9007199254740993}}"), "", false, "controllers.config.a; put it in quotes")
+	f(inFile("growth: {throttle: 9223372036854775807}"), "", false, "growth.throttle; use a smaller one")
+
+	f("template a", "image.repository=", false, "set image.repository")
+	f("template a", "nodes=0", false, "schema", "nodes")
+	f("template a", "replicas=3", false, "replicas", "not allowed")
+	f("template a", "controllers.count=2", false, "count", "1, 3, 5, 7")
+	f("template a", "config.num.partitions=2", false, "schema", "num")
+	f("template a", `config.log\.dirs=/a`, false, "the chart sets log.dirs itself")
+	f("template a", "tls.clientAuth=required", false, "needs tls.secret")
+	f("template a", "external.firstNodePort=30000", false, "needs external.type=NodePort")
+	f("template a", "external.type=LoadBalancer external.host=a", false, "must contain {id}")
+	f("template "+strings.Repeat("a", 32), "", false, "at most 31 characters")
+}
