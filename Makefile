@@ -1,8 +1,18 @@
 # make help lists the targets. docs/contributors/development.md explains the tiers.
 SHELL := bash
 
-campaigns := suites stress seeds mutants chaos rot history modelled faults drills failover sites calm overload soak year size mixed old-clients lag mirror migration guides counters rule-files extremes security oauth undelete tiered standby backup together unfriendly containers kubernetes fuzz vulnerabilities
-.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs site formats
+# The campaigns, by subject. A subject is a target too, and runs all of its campaigns.
+campaigns.simulators := seeds mutants
+campaigns.faults := chaos history rot drills scenarios failover calm sites together unfriendly extremes
+campaigns.compat := mixed oldclients
+campaigns.features := backup mirror security standby tiered undelete zookeeper
+campaigns.observe := lag metrics
+campaigns.scale := overload size soak year
+campaigns.deploy := containers kubernetes
+campaigns.general := suites stress fuzz vulnerabilities
+subjects := simulators faults compat features observe scale deploy general
+campaigns := $(foreach subject,$(subjects),$(campaigns.$(subject)))
+.PHONY: help build package image images setup quick test check integration system nightly $(subjects) $(campaigns) bench record docs site formats
 
 help: ## this text
 	@sed -n 's/^\([a-z-]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
@@ -55,15 +65,19 @@ docs: ## docs/reference/config.md, from the tables in internal/config
 setup: ## installs what the tiers need; the only target that installs packages
 	.ci/run setup
 
+# Without flags for the compiler, this reuses what go build and go run have compiled.
+quick: ## the tests of the pure packages; about a minute once go run or go build has compiled the binary
+	GOGC=400 go test -short -vet=off $$(awk -F '"' '$$3 ~ /^, pure/ { print "./" $$2 }' internal/arch/table_test.go)
+
 # Most of a first run is compilation, and inlining is a third of that. Tests that count allocations
 # need it in the packages of "inlined". GOFLAGS also reaches the tests that run the compiler.
 # Tests with nodes often wait, so each core gets two packages.
 ours := github.com/highwater/highwater/internal
 inlined := std github.com/klauspost/compress/... $(ours)/coordinator/... $(ours)/kafka $(ours)/metadata
-quick := -vet=off '-gcflags=all=-dwarf=false -l' $(inlined:%=-gcflags=%=-dwarf=false)
+lean := -vet=off '-gcflags=all=-dwarf=false -l' $(inlined:%=-gcflags=%=-dwarf=false)
 
 test: ## the tests of go test ./..., compiled more quickly; needs only Go
-	GOGC=400 GOFLAGS="$$(go env GOFLAGS) $(quick)" go test -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(or $(ARGS),./...)
+	GOGC=400 GOFLAGS="$$(go env GOFLAGS) $(lean)" go test -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(or $(ARGS),./...)
 
 check: ## test, the linters and the race detector
 	APT=no .ci/run check
@@ -77,18 +91,14 @@ system: ## power cuts, network cuts and packages; needs root
 nightly: ## all campaigns below; takes most of a day on two cores, and needs root
 	$(MAKE) -k -j1 $(campaigns)
 
-## Campaigns:
+$(subjects):
+	$(MAKE) -k -j1 $(campaigns.$@)
+
 # Each campaign gets a new seed, unless SEED names one. The tiers above use fixed ones, so that they repeat.
 SEED := $(or $(SEED),$(shell date +%s))
 long := HIGHWATER_SEEDS=all go test -tags integration,system -count=1 -timeout 3h -v
 
-suites: ## all cases and rounds of the suites that the tiers run with -short
-	$(long) -p 1 ./test/chaos ./test/compat/takeover -seed $(SEED)
-	$(long) -p 1 ./test/compat/api ./test/faults/scenarios ./test/observe/logs ./test/compat/replay ./test/manual/...
-
-stress: ## the tests of node and cli, 20 times beside a process that takes one core
-	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
-
+## The simulators and models (make simulators):
 seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -first $(SEED) -seeds 20000
 	$(long) ./internal/sim -run 'TestFloor$$' -first $(SEED) -seeds 5000
@@ -104,6 +114,19 @@ mutants: ## removes one rule at a time; the simulator or the log's model must no
 	$(long) ./internal/sim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
 	$(long) ./internal/sim/zksim -run Mutant -mutants 1500
 
+## Faults of nodes, disks, networks and clients (make faults):
+chaos: ## kills, pauses, network cuts and lost quorums; about an hour
+	$(long) ./test/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
+		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
+	$(long) ./test/compat/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
+
+history: ## groups and transactions under random faults, under each kind, and on modelled hardware, with Kafka as a control; two hours
+	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
+	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
+	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -modelled -hints -backup -each-fault 5 || exit; done
+
 rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -first $(SEED) -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -first $(SEED) -seeds 1000
@@ -111,24 +134,11 @@ rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
 	$(long) ./test/chaos -seed $(SEED) -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
-chaos: ## kills, pauses, network cuts and lost quorums; about an hour
-	$(long) ./test/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
-		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	$(long) ./test/compat/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
-
-history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
-	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
-
-modelled: ## the history test with a cloud's volumes, 2 ms between nodes, CPU quotas, hints and a backup; half an hour
-	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -modelled -hints -backup -each-fault 5 || exit; done
-
-faults: ## the history test with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
-	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
-
 drills: ## the same disasters for Kafka and for Highwater, which must not do worse; a quarter of an hour
 	$(long) ./test/faults/drills -parallel 4 $(ARGS)
+
+scenarios: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
+	$(long) ./test/faults/scenarios -kafka -older='$(abspath $(OLDER))'
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 40 minutes
 	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
@@ -138,27 +148,12 @@ failover: ## times the answer to silent and killed nodes, next to Kafka, and how
 	$(long) ./test/chaos -run 'TestHintsMatrix$$' -hints-matrix 40s
 	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -hints -faults 40
 
+calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
+	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
+
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
 	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -first $(SEED) -seeds 5000
 	$(long) ./test/chaos -seed $(SEED) -run TestLostSite -lost-sites 40
-
-undelete: ## deletes and restores topics: the simulator, its mutants, and 50 topics that Kafka then serves
-	$(long) ./internal/sim -run 'TestUndelete$$|TestMutants/^undelete-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
-
-tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS, MinIO, and the history test with a failing S3; needs micromamba
-	$(long) ./internal/sim -run 'TestTiered$$|TestTieredLoss$$|TestTieredEnding$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./internal/sim -run TestTieredRecovery -first $(SEED) -seeds 500
-	$(long) ./test/tiered
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
-
-standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, also over TLS, 50,000 partitions, Kafka as the source, and the lag; an hour
-	$(long) ./internal/sim -run 'TestStandby$$|TestStandbyRefill|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
-
-backup: ## backups: the simulator, its mutants, ten restored points of each of four banks, and Kafka 3.9 and 4.4 as the source
-	$(long) ./internal/sim -run 'TestBackup$$|TestRestoreCluster$$|TestRestoreLostSegment$$|TestMutants/^(backup|restore)-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./test/backup -parallel 2 -points 10
 
 together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
@@ -169,33 +164,22 @@ together: ## all features at once: in the simulator, and in the history test wit
 unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
 	$(long) ./test/faults/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
 
-calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
-	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
+extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
+	$(long) ./test/faults/extremes -seed $(SEED) -requests 1000000 -list-length 200000
 
-overload: ## too little CPU, frozen and saturated volumes, and a full link; a quarter of an hour
-	$(long) ./test/scale/overload $(ARGS)
-
-soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
-	$(long) ./test/scale/growth -run TestSoak -soak 2h $(ARGS)
-
-year: ## under a fast clock, one node lives for a year, and three with a tiered topic or a standby; they must be as good as new; an hour
-	$(long) ./test/scale/year -timed -days 365 $(ARGS)
-	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
-	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
-
-size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 35 minutes
-	$(long) ./test/scale/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
-
+## Next to Kafka and its old clients (make compat):
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
 	$(long) ./test/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
 	$(long) ./test/compat/takeover -seed $(SEED) -run Compact -compact-all
 
-old-clients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
+oldclients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
 	$(long) ./test/compat/oldclients -parallel 8
 	$(long) ./test/compat/oldclients -parallel 8 -short -kafka
 
-lag: ## real consumers lag for each cause, and healthy ones raise no alert during rolling restarts; 13 minutes
-	$(long) ./test/observe/metrics -run 'LagCauses|HealthyGroups' -lag 10m
+## One feature each (make features):
+backup: ## backups: the simulator, its mutants, ten restored points of each of four banks, and Kafka 3.9 and 4.4 as the source
+	$(long) ./internal/sim -run 'TestBackup$$|TestRestoreCluster$$|TestRestoreLostSegment$$|TestMutants/^(backup|restore)-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./test/backup -parallel 2 -points 10
 
 mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
 	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000
@@ -205,34 +189,66 @@ mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills
 	$(long) ./test/mirror -seed $(SEED) -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
 	$(long) ./test/mirror -seed $(SEED) -run Memory -parallel 1 -backlog 4096
 
-migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
+security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes; tokens next to Strimzi's library
+	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
+	$(long) ./test/security -run StrimziOAuth -record-oauth
+
+standby: ## two clusters: the simulator, its mutants, 100 switches, 20 promotions, applications, also over TLS, 50,000 partitions, Kafka as the source, and the lag; an hour
+	$(long) ./internal/sim -run 'TestStandby$$|TestStandbyRefill|TestCut$$|TestPromotedCoordinators|TestMutants/^standby-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./test/standby -parallel 1 -switches 100 -promotions 20 -rounds 20 -partitions 50000 -kafkas 3.9.2,4.4.0 -measure 20s
+
+tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS, MinIO, and the history test with a failing S3; needs micromamba
+	$(long) ./internal/sim -run 'TestTiered$$|TestTieredLoss$$|TestTieredEnding$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./internal/sim -run TestTieredRecovery -first $(SEED) -seeds 500
+	$(long) ./test/tiered
+	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
+
+undelete: ## deletes and restores topics: the simulator, its mutants, and 50 topics that Kafka then serves
+	$(long) ./internal/sim -run 'TestUndelete$$|TestMutants/^undelete-' -first $(SEED) -seeds 5000 -mutants 200
+	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
+
+zookeeper: ## the migration: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
 	$(long) ./test/zookeeper -seed $(SEED) -run 'TestMigration$$' -kafka 3.6.0
 	$(long) ./test/zookeeper -seed $(SEED) -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
 
-guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
-	$(long) ./test/faults/scenarios -kafka -older='$(abspath $(OLDER))'
+## Monitoring (make observe):
+lag: ## real consumers lag for each cause, and healthy ones raise no alert during rolling restarts; 13 minutes
+	$(long) ./test/observe/metrics -run 'LagCauses|HealthyGroups' -lag 10m
 
-counters: ## the metrics next to Kafka's under the same load, and the time for a scrape of 10,000 partitions
+metrics: ## the metrics next to Kafka's and to jmx_exporter's, and their time for 10,000 partitions; RULES=directory
 	$(long) ./test/observe/metrics -run 'Counters|ScrapeTime' -kafka -partitions 10000
-
-rule-files: ## jmx_exporter's series next to the real agent's, and the time for 10,000 partitions; RULES=directory
 	$(long) ./test/observe/metrics -run RuleFile -rules '$(abspath $(or $(RULES),test/observe/metrics/testdata/rules))' -partitions 10000
 
-extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
-	$(long) ./test/faults/extremes -seed $(SEED) -requests 1000000 -list-length 200000
+## Load, size and age (make scale):
+overload: ## too little CPU, frozen and saturated volumes, and a full link; a quarter of an hour
+	$(long) ./test/scale/overload $(ARGS)
 
-security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
-	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
+size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 35 minutes
+	$(long) ./test/scale/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
 
-oauth: ## asks Strimzi's OAuth library in Kafka again for its verdicts on tokens, and compares Highwater's
-	$(long) ./test/security -run StrimziOAuth -record-oauth
+soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
+	$(long) ./test/scale/growth -run TestSoak -soak 2h $(ARGS)
 
+year: ## under a fast clock, one node lives for a year, and three with a tiered topic or a standby; they must be as good as new; an hour
+	$(long) ./test/scale/year -timed -days 365 $(ARGS)
+	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -tiered $(ARGS)
+	$(long) ./test/scale/year -timed -days 365 -run TestYear -nodes 3 -budget 20m -standby $(ARGS)
+
+## Images and the chart (make deploy):
 containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
 	$(long) ./test/deploy/containers -campaign
 
 kubernetes: ## the Helm chart and pods like Strimzi's on a real Kubernetes, under load; needs micromamba; 20 minutes
 	$(long) ./test/deploy/kubernetes -cluster
+
+## The whole tree (make general):
+suites: ## all cases and rounds of the suites that the tiers run with -short
+	$(long) -p 1 ./test/chaos ./test/compat/takeover -seed $(SEED)
+	$(long) -p 1 ./test/compat/api ./test/faults/scenarios ./test/observe/logs ./test/compat/replay ./test/manual/...
+
+stress: ## the tests of node and cli, 20 times beside a process that takes one core
+	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done
 
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [suites, stress, seeds, mutants, chaos, history, modelled, faults, drills, rot, failover, sites, calm, overload, soak, year, size, mixed, old-clients, lag, mirror, migration, guides, extremes, security, oauth, undelete, tiered, standby, backup, together, unfriendly, containers, kubernetes, counters, rule-files, fuzz, vulnerabilities]
+        campaign: [seeds, mutants, chaos, history, rot, drills, scenarios, failover, calm, sites, together, unfriendly, extremes, mixed, oldclients, backup, mirror, security, standby, tiered, undelete, zookeeper, lag, metrics, overload, size, soak, year, containers, kubernetes, suites, stress, fuzz, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -28,7 +28,7 @@ func TestCampaignsAreListed(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
-	want := list("Makefile", `(?m)^campaigns := (.*)$`)
+	want := list("Makefile", `(?m)^campaigns\.\w+ := (.*)$`)
 	for file, pattern := range map[string]string{
 		".github/workflows/nightly.yml":  `campaign: \[(.*)\]`,
 		"docs/contributors/campaigns.md": "(?m)^\\| `([a-z-]+)` \\|",

@@ -40,7 +40,7 @@ func TestStrimziOAuth(t *testing.T) {
 		must.Succeed(t, err)
 		got, want := i.verdicts(peer.Highwater, cases, env), strings.Split(strings.TrimSpace(string(recorded)), "\n")
 		if len(got) != len(want) {
-			t.Fatalf("%s has other cases; run make oauth", path)
+			t.Fatalf("%s has other cases; run make security", path)
 		}
 		var listener string
 		for n := range got {

@@ -39,7 +39,7 @@ func TestClients(t *testing.T) {
 // TestTakeover keeps all libraries running while Highwater replaces Kafka, node by node.
 func TestTakeover(t *testing.T) {
 	if testing.Short() {
-		t.Skip("make old-clients runs it")
+		t.Skip("make oldclients runs it")
 	}
 	c := start(t, peer.Kafka, 3, "min.insync.replicas=2")
 	var all []*application
