@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// Member is a running program from test/compat/oldclients/clients. It writes the lines of its input to a
-// topic, and reads them in a group. test/compat/oldclients/doc.go has the details.
+// Member is a running program from test/compat/oldclients/clients. It writes the lines of its input
+// to a topic, and reads them in a group. test/compat/oldclients/doc.go has the details.
 type Member struct {
 	Input io.WriteCloser
 

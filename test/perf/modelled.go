@@ -1,7 +1,8 @@
 package main
 
-// These rows run the scenarios of test/scale/overload on modelled volumes, links and CPU quotas. Each figure
-// is from one run on a new cluster. The contenders take turns, except while they only wait.
+// These rows run the scenarios of test/scale/overload on modelled volumes, links and CPU quotas.
+// Each figure is from one run on a new cluster. The contenders take turns, except while they only
+// wait.
 
 import (
 	"errors"

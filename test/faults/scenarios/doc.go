@@ -1,6 +1,6 @@
-// Package scenarios plays the scenarios that guides to Kafka's replication describe: brokers and racks
-// fail, and clusters grow, shrink and are upgraded. Each runs with real processes and the Java
-// client, with eligible leader replicas (ELR) on and off.
+// Package scenarios plays the scenarios that guides to Kafka's replication describe: brokers and
+// racks fail, and clusters grow, shrink and are upgraded. Each runs with real processes and the
+// Java client, with eligible leader replicas (ELR) on and off.
 //
 //	go test -tags integration ./test/faults/scenarios
 //	go test -tags integration ./test/faults/scenarios -kafka -timeout=1h
