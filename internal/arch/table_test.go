@@ -22,13 +22,14 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/duration internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/vfs/dirhealth internal/quota/admission"
+const ground = "internal/invariant internal/duration internal/backoff internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/vfs/dirhealth internal/quota/admission"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
 var packages = []row{
 	{"internal/invariant", pure, ""},
 	{"internal/duration", pure, ""},
+	{"internal/backoff", pure, "internal/duration"},
 	{"internal/java", pure, ""},
 	{"internal/kafka", pure, "internal/invariant internal/java"},
 	{"internal/kerr", pure, "internal/kafka"},

@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -235,7 +235,8 @@ func (r seedRequester) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 func (a *Admin) try(call string, timeout time.Duration, send func(context.Context) (kmsg.Response, error)) (kmsg.Response, error) {
 	start := time.Now()
 	deadline := start.Add(timeout)
-	backoff := max(a.Config.Duration("retry.backoff.ms"), 10*time.Millisecond)
+	pause := max(a.Config.Duration("retry.backoff.ms"), 10*time.Millisecond)
+	retries := backoff.Backoff{First: pause, Max: max(a.Config.Duration("retry.backoff.max.ms"), pause)}
 	tries, noNode, reason := 0, false, ""
 	for {
 		ctx, cancel := context.WithDeadline(a.Context, minTime(deadline, time.Now().Add(a.Config.Duration("request.timeout.ms"))))
@@ -268,10 +269,10 @@ func (a *Admin) try(call string, timeout time.Duration, send func(context.Contex
 			}
 			now := time.Now().UnixMilli()
 			return nil, Exception("TimeoutException", fmt.Sprintf("Call(callName=%s, deadlineMs=%d, tries=%d, nextAllowedTryMs=%d) timed out at %d after %d attempt(s)",
-				call, deadline.UnixMilli(), tries, now+backoff.Milliseconds(), now, tries))
+				call, deadline.UnixMilli(), tries, now+pause.Milliseconds(), now, tries))
 		}
-		_ = Sleep(a.Context, min(backoff, left))
-		backoff = min(duration.Of(2, backoff), max(a.Config.Duration("retry.backoff.max.ms"), backoff))
+		_ = Sleep(a.Context, min(pause, left))
+		pause = retries.Next(pause)
 	}
 }
 

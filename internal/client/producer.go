@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/codec"
-	"github.com/highwater/highwater/internal/duration"
 )
 
 // stopPatience limits how long a producer waits for the next acknowledgement after being asked to
@@ -372,7 +372,7 @@ func (p *Producer) leader(ctx context.Context, t *producerTopic, partition int32
 func (p *Producer) backoff(failed int) time.Duration {
 	d := max(p.conf.Duration("retry.backoff.ms"), 10*time.Millisecond)
 	most := max(p.conf.Duration("retry.backoff.max.ms"), d)
-	return min(duration.Of(1<<min(failed, 10), d), most)
+	return backoff.Backoff{First: d, Max: most}.Pause(min(failed, 10))
 }
 
 // finish calls done with each record's result and releases the records' memory.

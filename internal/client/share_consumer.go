@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/duration"
 )
@@ -38,9 +39,7 @@ const (
 )
 
 // shareBackoff has the defaults of retry.backoff.ms and retry.backoff.max.ms.
-func shareBackoff(failures int) time.Duration {
-	return min(100*time.Millisecond<<min(failures, 4), time.Second)
-}
+var shareBackoff = backoff.Backoff{First: 100 * time.Millisecond, Max: time.Second}
 
 // ShareConsumer reads one topic as a member of a share group. Only one goroutine may use it.
 type ShareConsumer struct {
@@ -121,7 +120,7 @@ func NewShareConsumer(ctx context.Context, log io.Writer, props []Property, topi
 // the Java client's poll throws.
 func (c *ShareConsumer) Poll(ctx context.Context, timeout time.Duration) ([]*kgo.Record, error) {
 	began := time.Now()
-	ticker := time.NewTicker(shareBackoff(0)) // for retries, and for the timeout
+	ticker := time.NewTicker(shareBackoff.First) // for retries, and for the timeout
 	defer ticker.Stop()
 	for len(c.ready) == 0 {
 		if len(c.postponed) > 0 {
@@ -223,7 +222,7 @@ func (c *ShareConsumer) findLeaders() {
 	if !c.lookup.needed || c.lookup.busy || time.Now().Before(c.lookup.notBefore) {
 		return
 	}
-	c.lookup = leaderLookup{busy: true, notBefore: time.Now().Add(shareBackoff(1))}
+	c.lookup = leaderLookup{busy: true, notBefore: time.Now().Add(shareBackoff.Pause(1))}
 	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &c.member.topic}}, AllowAutoTopicCreation: c.Config.Bool("allow.auto.create.topics")}
 	c.start(0, func(ctx context.Context) func() {
 		resp, err := req.RequestWith(ctx, c.client)
@@ -394,7 +393,7 @@ func (c *ShareConsumer) fetched(s *shareSession, asked int64, parts []fetchedPar
 		s.failures = 0
 		return
 	}
-	s.retryAt = time.Now().Add(shareBackoff(s.failures))
+	s.retryAt = time.Now().Add(shareBackoff.Pause(s.failures))
 	s.failures++
 }
 

@@ -34,7 +34,7 @@ type membership struct {
 func (m *shareMember) run(ctx context.Context) {
 	for failures := 0; ; {
 		resp, err := m.heartbeat(ctx, m.epoch)
-		pause := shareBackoff(failures)
+		pause := shareBackoff.Pause(failures)
 		failures++
 		switch {
 		case err == nil:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
@@ -208,7 +209,8 @@ func (c *client) connect() {
 			return
 		}
 		conn.hangUp()
-		c.notBefore = c.n.w.Now.Add(min(firstReconnect<<min(c.attempts, 10), cmp.Or(c.maxBackoff, mostReconnect)))
+		reconnects := backoff.Backoff{First: firstReconnect, Max: cmp.Or(c.maxBackoff, mostReconnect)}
+		c.notBefore = c.n.w.Now.Add(reconnects.Pause(c.attempts))
 		c.attempts++
 		failed := c.queued
 		c.queued = nil

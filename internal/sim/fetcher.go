@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
@@ -185,7 +186,7 @@ func (f *fetcher) answered(body []byte, version int16, err error) {
 	if err != nil {
 		f.b.n.c.w.Log("n%d cannot fetch from n%d: %v", f.b.n.id, f.leader, err)
 		f.disconnect()
-		f.until = f.b.n.clock().Add(min(10*time.Millisecond<<min(f.failures, 10), f.b.options.Backoff))
+		f.until = f.b.n.clock().Add(backoff.Backoff{First: 10 * time.Millisecond, Max: f.b.options.Backoff}.Pause(min(f.failures, 10)))
 		f.failures++
 	}
 	f.step()

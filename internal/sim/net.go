@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -192,11 +193,8 @@ type packet struct {
 	f  func()
 }
 
-// TCP's retransmission timeout: the initial value, and the maximum number of times that it doubles.
-const (
-	retransmit = 200 * time.Millisecond
-	doublings  = 4
-)
+// retransmit is TCP's retransmission timeout.
+var retransmit = backoff.Backoff{First: 200 * time.Millisecond, Max: 3200 * time.Millisecond}
 
 // hold delays everything sent from now on until at least d has passed.
 func (p *pipe) hold(d time.Duration) {
@@ -228,7 +226,7 @@ func (p *pipe) deliver() {
 	}
 	r := p.rand
 	if p.n.cut[p.way] || r.Float64() < p.n.cfg.Drop {
-		p.n.w.After(retransmit<<min(p.again, doublings), p.deliver)
+		p.n.w.After(retransmit.Pause(p.again), p.deliver)
 		p.again++
 		return
 	}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -175,7 +175,8 @@ func deleteBefore(a *client.Admin, keys []kafka.TopicPartition, offsets map[kafk
 	out := make(map[kafka.TopicPartition]deletedBefore)
 	start := time.Now()
 	deadline := start.Add(a.Timeout)
-	backoff := max(a.Config.Duration("retry.backoff.ms"), 10*time.Millisecond)
+	pause := max(a.Config.Duration("retry.backoff.ms"), 10*time.Millisecond)
+	retries := backoff.Backoff{First: pause, Max: max(a.Config.Duration("retry.backoff.max.ms"), pause)}
 	pending := keys
 	for tries := 1; ; tries++ {
 		asked := pending
@@ -193,12 +194,12 @@ func deleteBefore(a *client.Admin, keys []kafka.TopicPartition, offsets map[kafk
 			now := time.Now().UnixMilli()
 			for _, k := range pending {
 				report(k, deletedBefore{err: client.Exception("TimeoutException", fmt.Sprintf("Call(callName=deleteRecords(api=METADATA), deadlineMs=%d, tries=%d, nextAllowedTryMs=%d) timed out at %d after %d attempt(s)",
-					deadline.UnixMilli(), tries, now+backoff.Milliseconds(), now, tries))})
+					deadline.UnixMilli(), tries, now+pause.Milliseconds(), now, tries))})
 			}
 			return
 		}
-		_ = client.Sleep(a.Context, min(backoff, left))
-		backoff = min(duration.Of(2, backoff), max(a.Config.Duration("retry.backoff.max.ms"), backoff))
+		_ = client.Sleep(a.Context, min(pause, left))
+		pause = retries.Next(pause)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/duration"
 )
 
 var (
@@ -79,8 +79,8 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 	if d := c.Duration("request.timeout.ms"); d > 0 {
 		opts = append(opts, kgo.RequestTimeoutOverhead(min(max(d, 100*time.Millisecond), 15*time.Minute)))
 	}
-	if backoff := c.RetryBackoff(); backoff != nil {
-		opts = append(opts, kgo.RetryBackoffFn(backoff))
+	if pause := c.RetryBackoff(); pause != nil {
+		opts = append(opts, kgo.RetryBackoffFn(pause))
 	}
 	secured, err := c.security()
 	if _, described := err.(*config.Error); err != nil && !described {
@@ -95,13 +95,8 @@ func (c *Config) RetryBackoff() func(n int) time.Duration {
 	if lo <= 0 {
 		return nil
 	}
-	return func(n int) time.Duration {
-		d := lo
-		for ; n > 1 && d < hi; n-- {
-			d = duration.Of(2, d)
-		}
-		return max(min(d, hi), lo)
-	}
+	b := backoff.Backoff{First: lo, Max: max(hi, lo)}
+	return func(n int) time.Duration { return b.Pause(n - 1) }
 }
 
 // security returns the options for TLS and SASL.

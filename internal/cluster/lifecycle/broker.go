@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -410,5 +411,5 @@ func (b *Broker) failed(now time.Time, err error) {
 		}
 	}
 	b.due = now.Add(b.backoff)
-	b.backoff = min(2*b.backoff, b.opts.HeartbeatInterval)
+	b.backoff = backoff.Backoff{First: b.opts.RetryBackoff, Max: b.opts.HeartbeatInterval}.Next(b.backoff)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/migration/zkbroker"
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/kafka"
@@ -73,11 +74,12 @@ const (
 	Replaced // the claim replaces a /migration that says nothing
 )
 
+// retryBackoff has the pauses after failures.
+var retryBackoff = backoff.Backoff{First: 50 * time.Millisecond, Max: 5 * time.Second}
+
 const (
 	// pollInterval is the pause between looks at ZooKeeper, and the longest one between writes.
 	pollInterval = time.Second
-	// retryBackoff is the first pause after a failure. It doubles up to maxBackoff.
-	retryBackoff, maxBackoff = 50 * time.Millisecond, 5 * time.Second
 	// maxHandOver limits the wait for the brokers' last answers on the way back. It is a guess.
 	maxHandOver = 5 * time.Second
 	// maxTransaction is far below ZooKeeper's limit for a request, which is 1 MiB.
@@ -175,7 +177,7 @@ func (d *Driver) Finished(now time.Time, job *Job, o Outcome) {
 		d.wait(now) // after any other error, the copy may still be committed
 	default:
 		d.mirror = nil
-		d.backoff = min(max(2*d.backoff, retryBackoff), maxBackoff)
+		d.backoff = retryBackoff.Next(d.backoff)
 		d.due, d.waits = now.Add(d.backoff), []Wait{waitFor(ForZooKeeper, kafka.NoBroker, "%v", o.Err)}
 		if d.step == DualWrite {
 			d.step = Syncing
@@ -464,7 +466,7 @@ func (d *Driver) wrote(now time.Time, image *metadata.Image) {
 		}
 		// ZooKeeper's controller will not repeat a StopReplica, and a log that stays behind blocks
 		// the next topic of its name.
-		d.due = now.Add(retryBackoff)
+		d.due = now.Add(retryBackoff.First)
 		if d.Brokers.Reached(d.floor) || now.After(d.handOver) {
 			d.due = time.Time{}
 			d.release()

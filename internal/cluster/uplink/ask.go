@@ -6,18 +6,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
-const (
-	askBackoffFirst = 20 * time.Millisecond // same as controller.quorum.retry.backoff.ms
-	askBackoffMax   = 500 * time.Millisecond
-	// electionPatience is how long a request waits while the quorum has no leader. It is longer
-	// than an election takes, but otherwise a guess.
-	electionPatience = 5 * time.Second
-)
+// askBackoff begins with the default of controller.quorum.retry.backoff.ms.
+var askBackoff = backoff.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
+
+// electionPatience is how long a request waits while the quorum has no leader. It is longer than an
+// election takes, but otherwise a guess.
+const electionPatience = 5 * time.Second
 
 // ErrQuorumLost indicates that the request did not reach a controller, so nothing was done.
 var ErrQuorumLost = kerr.NotController.With("There is no active controller: too few voters of the metadata quorum can be reached")
@@ -33,12 +33,12 @@ var ErrTimedOut = kerr.RequestTimedOut.With("no controller responded in time")
 // the connection was lost before a response arrived. The request must therefore be idempotent. If
 // there is no controller for longer than an election takes, the error is ErrQuorumLost.
 func (u *Uplink) Ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
-	u.ask(req, time.Now().Add(electionPatience), deadline, askBackoffFirst, done)
+	u.ask(req, time.Now().Add(electionPatience), deadline, askBackoff.First, done)
 }
 
 // ask returns ErrQuorumLost after the time patience. patience is zero once a controller may have
 // received the request, in which case only the deadline applies.
-func (u *Uplink) ask(req kmsg.Request, patience, deadline time.Time, backoff time.Duration, done func(kmsg.Response, error)) {
+func (u *Uplink) ask(req kmsg.Request, patience, deadline time.Time, pause time.Duration, done func(kmsg.Response, error)) {
 	left := time.Until(deadline)
 	if left <= 0 {
 		done(nil, ErrTimedOut)
@@ -62,11 +62,11 @@ func (u *Uplink) ask(req kmsg.Request, patience, deadline time.Time, backoff tim
 			done(nil, ErrQuorumLost)
 			return
 		}
-		if time.Until(deadline) <= backoff {
+		if time.Until(deadline) <= pause {
 			done(nil, ErrTimedOut)
 			return
 		}
-		time.AfterFunc(backoff, func() { u.ask(req, patience, deadline, min(2*backoff, askBackoffMax), done) })
+		time.AfterFunc(pause, func() { u.ask(req, patience, deadline, askBackoff.Next(pause), done) })
 	})
 }
 

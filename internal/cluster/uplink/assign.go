@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -16,10 +17,11 @@ const (
 	// maxAssignments is the maximum number of replicas per request, as in Kafka.
 	maxAssignments = 2250
 
-	assignTimeout      = 30 * time.Second
-	assignBackoffFirst = 100 * time.Millisecond // Kafka's
-	assignBackoffMax   = 10 * time.Second
+	assignTimeout = 30 * time.Second
 )
+
+// assignBackoff begins with Kafka's pause.
+var assignBackoff = backoff.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // assignments contains the replicas' log directories that have yet to be reported to the controller
 // (KIP-858). One request is in flight at a time. The next one contains everything that has been
@@ -138,7 +140,7 @@ func (a *assignments) answered(sent map[kafka.TopicIDPartition]assignment, resp 
 		a.send()
 		return
 	}
-	a.backoff = min(max(2*a.backoff, assignBackoffFirst), assignBackoffMax)
+	a.backoff = assignBackoff.Next(a.backoff)
 	wait := a.backoff
 	a.mu.Unlock()
 	for _, f := range accepted {

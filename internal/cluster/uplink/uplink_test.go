@@ -79,7 +79,7 @@ func TestAsk(t *testing.T) {
 	f("at once", []any{good}, good, nil, 0, 0)
 	f("another controller", []any{notController, notController, good}, good, nil, 60*time.Millisecond, 60*time.Millisecond)
 	f("no controller for a while", []any{ErrNoController, ErrNoController, ErrNoController, notController, errors.New("broken"), good}, good, nil, 620*time.Millisecond, 620*time.Millisecond)
-	f("never a controller", []any{ErrNoController}, nil, ErrQuorumLost, electionPatience, electionPatience+askBackoffMax)
+	f("never a controller", []any{ErrNoController}, nil, ErrQuorumLost, electionPatience, electionPatience+askBackoff.Max)
 	f("perhaps it got the request", []any{errors.New("broken"), ErrNoController}, nil, ErrTimedOut, 9*time.Second, 10*time.Second)
 	f("never an answer", []any{nil}, nil, ErrTimedOut, 10*time.Second, 10*time.Second)
 	other := &kmsg.EnvelopeResponse{ErrorCode: kerr.InvalidRequest.Code}

@@ -43,7 +43,7 @@ func TestPanic(t *testing.T) {
 					n.values["a"] = 2
 					return op(n, now, call)
 				}), fails)
-				time.Sleep(reloadPause)
+				time.Sleep(reloadBackoff.First)
 				want(t, "afterwards", do(get("a")), "1")
 			})
 		})

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -404,21 +405,18 @@ func (s *shardLoop[S]) reload(events []event[S], cause error) error {
 	s.runner.Reset()
 	if !errors.Is(cause, ErrReload) {
 		s.unreadable.Store(true)
-		pause := min(reloadPause<<min(max(s.unread-1, 0), 10), maxReloadPause)
+		pause := reloadBackoff.Pause(s.unread - 1)
 		s.runner.log.Error("could not load coordinator; its clients have to wait", "error", cause, "retryIn", pause)
 		s.pause(pause)
-	} else if time.Since(s.began) < reloadPause {
-		s.pause(reloadPause) // it may fail again for the same reason
+	} else if time.Since(s.began) < reloadBackoff.First {
+		s.pause(reloadBackoff.First) // it may fail again for the same reason
 	}
 	return s.load()
 }
 
-// reloadPause and maxReloadPause prevent a shard that fails repeatedly from constantly rereading
-// its log. The values are guesses.
-const (
-	reloadPause    = time.Second
-	maxReloadPause = time.Minute
-)
+// reloadBackoff prevents a shard that fails repeatedly from constantly rereading its log. The
+// values are guesses.
+var reloadBackoff = backoff.Backoff{First: time.Second, Max: time.Minute}
 
 // pause sleeps for d, or until the shard ends.
 func (s *shardLoop[S]) pause(d time.Duration) {

@@ -88,7 +88,7 @@ func TestReload(t *testing.T) {
 		}
 		l.Do(0, get("a"), later.done)
 		want(t, "while it loads", later, "COORDINATOR_LOAD_IN_PROGRESS")
-		<-time.After(reloadPause) // uses the bubble's clock
+		<-time.After(reloadBackoff.First) // uses the bubble's clock
 		synctest.Wait()
 		again := new(reply)
 		l.Do(0, get("b"), again.done)
@@ -168,7 +168,7 @@ func TestUnreadableLog(t *testing.T) {
 		if err := w.fsys.FlipBit(file, 8*61+3); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(maxReloadPause)
+		<-time.After(reloadBackoff.Max)
 		synctest.Wait()
 		want(t, "whole again", ask(get("a")), "1")
 		if len(l.Led()) != 1 {

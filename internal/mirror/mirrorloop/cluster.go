@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/kafka"
@@ -126,7 +127,8 @@ func (f *flow) ensureTopics(ctx context.Context, c *cluster, topics ...mirror.Ne
 	for _, t := range topics {
 		names = append(names, t.Name)
 	}
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	polls := backoff.Backoff{First: 10 * time.Millisecond, Max: time.Second}
+	for pause := polls.First; ; pause = polls.Next(pause) {
 		have, err := c.topics(ctx, names...)
 		topics = slices.DeleteFunc(topics, func(t mirror.NewTopic) bool { return len(have[t.Name].leaders) > 0 })
 		if err != nil || len(topics) == 0 {

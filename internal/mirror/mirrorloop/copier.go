@@ -11,6 +11,7 @@ import (
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -20,7 +21,7 @@ import (
 type copier struct {
 	*flow
 	turn   *turn
-	paused map[kafka.TopicPartition]backoff
+	paused map[kafka.TopicPartition]suspension
 	writes map[kafka.TopicPartition]*mirror.Writes
 	// awaited has the chunks whose producers still repeat a write, after their session has ended.
 	awaited     map[kafka.TopicPartition]*chunk
@@ -32,14 +33,14 @@ type copier struct {
 	discovered time.Time
 }
 
-// backoff keeps a failed partition out of the sessions, so that the others go on.
-type backoff struct {
+// suspension keeps a failed partition out of the sessions, so that the others go on.
+type suspension struct {
 	until time.Time
 	pause time.Duration
 }
 
 func newCopier(f *flow, t *turn) *copier {
-	return &copier{flow: f, turn: t, paused: make(map[kafka.TopicPartition]backoff), batchLimits: make(mirror.BatchLimits), announced: make(map[string]bool),
+	return &copier{flow: f, turn: t, paused: make(map[kafka.TopicPartition]suspension), batchLimits: make(mirror.BatchLimits), announced: make(map[string]bool),
 		writes: make(map[kafka.TopicPartition]*mirror.Writes), awaited: make(map[kafka.TopicPartition]*chunk)}
 }
 
@@ -94,7 +95,7 @@ func (c *copier) forgetDeleted() {
 		return !known
 	}
 	maps.DeleteFunc(c.writes, func(tp kafka.TopicPartition, _ *mirror.Writes) bool { return deleted(tp.Topic) && c.awaited[tp] == nil })
-	maps.DeleteFunc(c.paused, func(tp kafka.TopicPartition, _ backoff) bool { return deleted(tp.Topic) })
+	maps.DeleteFunc(c.paused, func(tp kafka.TopicPartition, _ suspension) bool { return deleted(tp.Topic) })
 	maps.DeleteFunc(c.batchLimits, func(topic string, _ int) bool { return deleted(topic) })
 	maps.DeleteFunc(c.announced, func(topic string, _ bool) bool { return deleted(topic) })
 	maps.DeleteFunc(c.retired, func(_ kafka.TopicID, at time.Time) bool { return time.Since(at) >= retiredTime })
@@ -113,14 +114,14 @@ func (c *copier) nextPlan(ctx context.Context) (plan, error) {
 // watch returns when the plan has changed, at retryAt unless that is zero, or when ctx ends. A
 // message in replan makes it look soon.
 func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, replan <-chan struct{}) {
-	const least, most = 20 * time.Millisecond, 5 * time.Second
+	polls := backoff.Backoff{First: 20 * time.Millisecond, Max: 5 * time.Second}
 	if !retryAt.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, retryAt)
 		defer cancel()
 	}
 	incomplete := current.incomplete
-	for pause := least; client.Sleep(ctx, pause) == nil; pause = min(2*pause, most) {
+	for pause := polls.First; client.Sleep(ctx, pause) == nil; pause = polls.Next(pause) {
 		var refresh <-chan time.Time
 		if c.RefreshTopics > 0 {
 			refresh = time.After(time.Until(c.discovered.Add(c.RefreshTopics)))
@@ -131,13 +132,13 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, rep
 		if !incomplete {
 			select {
 			case <-time.After(time.Second):
-				pause = least
+				pause = polls.First
 				continue
 			case <-ctx.Done():
 				return
 			case <-replan:
 			case <-refresh:
-				pause = least
+				pause = polls.First
 			}
 		}
 		p, err := c.nextPlan(ctx)
@@ -159,12 +160,12 @@ var errPaused = errors.New("a partition is paused")
 // let retries share a restart. TOPIC_AUTHORIZATION_FAILED gets jitter instead: it can abort the
 // transaction, and so fail the other retries.
 func (c *copier) pausePartition(tp kafka.TopicPartition, offset kafka.Offset, err error) {
-	pause := min(max(2*c.paused[tp].pause, 500*time.Millisecond), 30*time.Second)
+	pause := backoff.Backoff{First: 500 * time.Millisecond, Max: 30 * time.Second}.Next(c.paused[tp].pause)
 	until := time.Now().Add(pause * 3 / 2).Truncate(pause)
 	if errors.Is(err, fkerr.TopicAuthorizationFailed) {
 		until = until.Add(rand.N(pause))
 	}
-	c.paused[tp] = backoff{until, pause}
+	c.paused[tp] = suspension{until, pause}
 	if errors.Is(err, mirror.ErrNeedsPosition) {
 		err = fmt.Errorf("%w %s", err, c.PositionPlace(tp))
 	}

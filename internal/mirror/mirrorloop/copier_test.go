@@ -19,7 +19,7 @@ func TestCopierForgetsDeletedTopics(t *testing.T) {
 		f := func(topic string, keepsWrites, keepsRest bool) {
 			t.Helper()
 			tp := kafka.TopicPartition{Topic: topic}
-			c.writes[tp], c.paused[tp], c.batchLimits[topic], c.announced[topic] = new(mirror.Writes), backoff{pause: 1}, 1, true
+			c.writes[tp], c.paused[tp], c.batchLimits[topic], c.announced[topic] = new(mirror.Writes), suspension{pause: 1}, 1, true
 			c.forgetDeleted()
 			got := [...]bool{c.writes[tp] != nil, c.paused[tp].pause > 0, c.batchLimits[topic] > 0, c.announced[topic]}
 			if want := [...]bool{keepsWrites, keepsRest, keepsRest, keepsRest}; got != want {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -145,35 +146,36 @@ func (f *flow) followPositions(ctx context.Context) {
 
 // retry calls try until ctx ends. It pauses after errors, for longer if they come quickly.
 func (f *flow) retry(ctx context.Context, what string, try func() error) {
-	const least, most = 50 * time.Millisecond, 3 * time.Second
-	for pause := least; ctx.Err() == nil; {
+	retries := backoff.Backoff{First: 50 * time.Millisecond, Max: 3 * time.Second}
+	for pause := retries.First; ctx.Err() == nil; {
 		began := time.Now()
 		err := try()
-		if time.Since(began) > most {
-			pause = least
+		if time.Since(began) > retries.Max {
+			pause = retries.First
 		}
 		if err != nil && ctx.Err() == nil {
 			f.logRetry(what, err)
 			_ = client.Sleep(ctx, pause) // the loop checks ctx
-			pause = min(2*pause, most)
+			pause = retries.Next(pause)
 		}
-		_ = client.Sleep(ctx, time.Until(began.Add(least/5))) // never a busy loop
+		_ = client.Sleep(ctx, time.Until(began.Add(retries.First/5))) // never a busy loop
 	}
 }
 
 // repeat runs a job at once, and then at intervals. After an error it tries again sooner.
 func (f *flow) repeat(ctx context.Context, interval time.Duration, what string, job func(context.Context) error) {
-	for pause := time.Second; interval > 0 && ctx.Err() == nil; {
+	retries := backoff.Backoff{First: time.Second, Max: interval}
+	for pause := retries.First; interval > 0 && ctx.Err() == nil; {
 		next := time.Now().Add(interval)
 		limited, cancel := context.WithTimeout(ctx, f.AdminTimeout)
 		err := job(limited)
 		cancel()
 		wait := time.Until(next)
 		if err == nil {
-			pause = time.Second
+			pause = retries.First
 		} else if ctx.Err() == nil {
 			f.logRetry(what, err)
-			wait, pause = min(wait, pause), min(2*pause, interval)
+			wait, pause = min(wait, pause), retries.Next(pause)
 		}
 		_ = client.Sleep(ctx, wait) // the loop checks ctx
 	}

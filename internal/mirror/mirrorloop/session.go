@@ -233,7 +233,7 @@ func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map
 		switch err := errs[i]; {
 		case err == nil || errors.Is(err, mirror.ErrGap):
 		case s.paused[tp].pause == 0 && (fkerr.IsRetriable(err) || errors.Is(err, errNoPartition)):
-			s.paused[tp] = backoff{time.Now().Add(electionTime), electionTime}
+			s.paused[tp] = suspension{time.Now().Add(electionTime), electionTime}
 		default:
 			s.pausePartition(tp, next, err)
 		}
@@ -450,7 +450,7 @@ func (s *session) fetchFailed(p *partition, err error) error {
 	switch mirror.FetchFailed(ownError(err)) {
 	case mirror.FindGap:
 		// The next session finds the gap. The pause avoids a busy loop if it finds none.
-		s.paused[p.TopicPartition] = backoff{until: time.Now().Add(electionTime)}
+		s.paused[p.TopicPartition] = suspension{until: time.Now().Add(electionTime)}
 		return errRestart
 	case mirror.RefreshTopics:
 		select {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -165,7 +166,8 @@ func members(ctx context.Context, groups []string, clusters ...*cluster) (obstac
 
 // await waits until check finds no obstacle. At the deadline, the obstacles become risks.
 func (s *Switch) await(ctx context.Context, m *mirror.Move, deadline time.Time, check func() ([]string, error)) error {
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	polls := backoff.Backoff{First: 50 * time.Millisecond, Max: 500 * time.Millisecond}
+	for pause := polls.First; ; pause = polls.Next(pause) {
 		obstacles, err := check()
 		if err != nil || len(obstacles) == 0 || !time.Now().Before(deadline) {
 			m.Risks = append(m.Risks, obstacles...)

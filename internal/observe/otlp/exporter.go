@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/backoff"
 )
 
 // The limits are guesses.
@@ -139,7 +141,8 @@ func (e *Exporter) run(ctx context.Context) {
 func (e *Exporter) send(ctx context.Context, batch [][]byte) {
 	body := slices.Concat(batch...)
 	a := e.post(ctx, body)
-	for attempt := 1; attempt < attempts && retriable(a.status) && e.pause(max(time.Second<<(attempt-1), a.wait)); attempt++ {
+	retries := backoff.Unlimited(time.Second)
+	for attempt := 1; attempt < attempts && retriable(a.status) && e.pause(max(retries.Pause(attempt-1), a.wait)); attempt++ {
 		a = e.post(ctx, body)
 	}
 	counter := &e.stats.Rejected // also after a partial success, which doesn't say whose points it was

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -156,12 +157,9 @@ type partition struct {
 	truncation *replica.Position
 }
 
-func backoff(failures int, most time.Duration) time.Duration {
-	d := firstBackoff
-	for ; failures > 0 && d < most; failures-- {
-		d *= 2
-	}
-	return min(d, most)
+// retryPause returns the pause after a failure that follows so many others.
+func retryPause(failures int, most time.Duration) time.Duration {
+	return backoff.Backoff{First: firstBackoff, Max: most}.Pause(failures)
 }
 
 // newSession makes the next request start a new session with all partitions. That request still
@@ -260,7 +258,7 @@ func (c *Copier) failed(now time.Time, p *partition, err error) {
 	if ctx := context.Background(); c.opts.Log.Enabled(ctx, level) { // thousands may fail at once
 		c.opts.Log.Log(ctx, level, "could not copy partition from its leader; retrying", "partition", p.replica.Partition().String(), "leader", c.leader, "error", err)
 	}
-	p.retry = now.Add(backoff(p.failures, c.opts.Backoff))
+	p.retry = now.Add(retryPause(p.failures, c.opts.Backoff))
 	p.failures++
 	if p.failures > lastQuick && !p.failing && !p.removed {
 		p.failing = true

@@ -165,7 +165,7 @@ func (f *fetcher) lost(err error) {
 		f.answered(err)
 	}
 	f.disconnect()
-	f.pause(backoff(f.failures, f.l.opts.Backoff))
+	f.pause(retryPause(f.failures, f.l.opts.Backoff))
 	f.failures++
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -285,7 +286,7 @@ func (t tries) take(p kafka.TopicPartition, now time.Time) bool {
 	if now.Sub(last.at).Abs() < last.pause {
 		return false
 	}
-	t[p] = try{now, min(max(2*last.pause, Tick), maxTryPause)}
+	t[p] = try{now, backoff.Backoff{First: Tick, Max: maxTryPause}.Next(last.pause)}
 	return true
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -218,7 +219,7 @@ func text(spans ...repair.Span) string {
 
 // attempt repairs what it can of a log. It may drop the lost offsets in skip.
 func (r *Repairer) attempt(j *job, skip repair.Span) {
-	j.pause = min(max(2*j.pause, Tick), maxPause)
+	j.pause = backoff.Backoff{First: Tick, Max: maxPause}.Next(j.pause)
 	j.leader = r.o.Replicas.Membership(j.log.Partition()).Leader
 	defer func() { j.tried = r.o.Now() }()
 	a, err := r.newAttempt(j, skip)

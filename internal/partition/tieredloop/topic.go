@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -202,7 +203,7 @@ func (t topic) Append(ctx context.Context, partition int32, value []byte) (kafka
 	const attempts = 7 // with six seconds of pauses
 	for i := 0; ; i++ {
 		offset, err := t.produce(ctx, partition, value)
-		if err == nil || i == attempts-1 || sleep(ctx, remote.TickInterval<<i) != nil {
+		if err == nil || i == attempts-1 || sleep(ctx, backoff.Unlimited(remote.TickInterval).Pause(i)) != nil {
 			return offset, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -56,7 +57,7 @@ func (r *Raft) randomElectionTimeout() time.Duration {
 // after the first loss and doubles with each consecutive loss, up to ElectionBackoffMax.
 func (r *Raft) electionBackoff() time.Duration {
 	r.retries++
-	most := min(electionRetryBase<<min(r.retries, 10), r.cfg.ElectionBackoffMax)
+	most := backoff.Backoff{First: electionRetryBase, Max: r.cfg.ElectionBackoffMax}.Pause(min(r.retries, 10))
 	return time.Duration(r.cfg.Rand.Int64N(int64(max(most, 1))))
 }
 

@@ -73,7 +73,7 @@ func (k *keySet) run(ctx context.Context) {
 		if time.Now().Before(k.due()) {
 			pause = 0
 		} else {
-			pause = nextPause(pause)
+			pause = providerBackoff.Next(pause)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -224,7 +225,8 @@ func temporary(err error) bool {
 func retry(ctx context.Context, try func() error, again func(error) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
-	for wait := 100 * time.Millisecond; ; wait *= 2 {
+	retries := backoff.Unlimited(100 * time.Millisecond)
+	for wait := retries.First; ; wait = retries.Next(wait) {
 		err := try()
 		if deadline, _ := ctx.Deadline(); err == nil || !again(err) || time.Until(deadline) < wait {
 			return err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/security/sasl"
 )
 
@@ -20,7 +21,7 @@ const (
 	assumedLifetime = time.Minute
 )
 
-func nextPause(last time.Duration) time.Duration { return min(max(2*last, minPause), maxPause) }
+var providerBackoff = backoff.Backoff{First: minPause, Max: maxPause}
 
 // grant is the answer of a token endpoint (RFC 6749, section 5.1).
 type grant struct {
@@ -171,7 +172,7 @@ func (r *renewer) awaitRenewal(ctx context.Context) bool {
 // renew asks until it has a new token, or ctx ends.
 func (r *renewer) renew(ctx context.Context) {
 	var warned time.Time
-	for pause := time.Duration(0); sleep(ctx, pause); pause = nextPause(pause) {
+	for pause := time.Duration(0); sleep(ctx, pause); pause = providerBackoff.Next(pause) {
 		g, err := r.fetch(ctx)
 		if ctx.Err() != nil {
 			return

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/backoff"
 )
 
 // Account is a pod's service account.
@@ -54,7 +56,7 @@ func (a Account) Data(kind, namespace, name string) (map[string]string, error) {
 		if i == attempts-1 || final(err) {
 			return nil, err
 		}
-		time.Sleep(a.Pause << i)
+		time.Sleep(backoff.Unlimited(a.Pause).Pause(i))
 	}
 	if kind == "Secret" {
 		for key, text := range object.Data {

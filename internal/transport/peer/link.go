@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/backoff"
 )
 
 // call is a pending request.
@@ -181,7 +183,7 @@ func (l *link) run() {
 				conn, attempts = d.conn, 0
 				break
 			}
-			wait := backoff(l.c.cfg.Backoff, l.c.cfg.MaxBackoff, attempts)
+			wait := reconnectPause(l.c.cfg.Backoff, l.c.cfg.MaxBackoff, attempts)
 			attempts++
 			notBefore = time.Now().Add(wait)
 			l.c.log.Debug("could not connect", "node", l.to.String(), "error", d.err, "retry", wait)
@@ -216,15 +218,12 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// backoff returns the delay before the next connection attempt, using Kafka's formula. It doubles
-// with each failed attempt, up to most. A random change of up to a fifth prevents nodes that lost
-// the same peer from reconnecting simultaneously.
-func backoff(first, most time.Duration, attempts int) time.Duration {
-	d := first
-	for ; attempts > 0 && d < most; attempts-- {
-		d *= 2
-	}
-	return time.Duration(float64(min(d, most)) * (0.8 + 0.4*rand.Float64()))
+// reconnectPause returns the delay before the next connection attempt, using Kafka's formula. It
+// doubles with each failed attempt, up to most. A random change of up to a fifth prevents nodes
+// that lost the same peer from reconnecting simultaneously.
+func reconnectPause(first, most time.Duration, attempts int) time.Duration {
+	d := backoff.Backoff{First: first, Max: most}.Pause(attempts)
+	return time.Duration(float64(d) * (0.8 + 0.4*rand.Float64()))
 }
 
 // waiting reports whether any call can be sent as soon as there is a connection.

@@ -423,7 +423,7 @@ func TestTimeoutDuringBackoff(t *testing.T) {
 func TestBackoff(t *testing.T) {
 	for attempts, want := range []time.Duration{50, 100, 200, 400, 800, 1000, 1000} {
 		for range 100 {
-			got := backoff(50*time.Millisecond, time.Second, attempts)
+			got := reconnectPause(50*time.Millisecond, time.Second, attempts)
 			if w := want * time.Millisecond; got < w*8/10 || got > w*12/10 {
 				t.Fatalf("attempt %d: %v", attempts, got)
 			}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/highwater/highwater/internal/backoff"
 )
 
 // operation describes a kind of request.
@@ -35,7 +37,7 @@ const (
 	failurePatience  = 2 * time.Second
 	throttlePatience = 15 * time.Second
 	firstPause       = 100 * time.Millisecond
-	pauseDoublings   = 4
+	longestPause     = 1600 * time.Millisecond
 	slowStallFactor  = 10 // times StallTimeout, for a slow operation
 )
 
@@ -62,7 +64,7 @@ func (s *S3) call(ctx context.Context, op operation, r request) error {
 			return s.explain(op, err)
 		}
 		// The random half keeps requests that were throttled together from returning together.
-		half := firstPause << min(attempts-1, pauseDoublings) / 2
+		half := backoff.Backoff{First: firstPause, Max: longestPause}.Pause(attempts-1) / 2
 		select {
 		case <-ctx.Done():
 			return s.explain(op, err)

@@ -9,14 +9,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// retryBackoff is the pause after a request has failed, as in Kafka. If each attempt costs new
-// leader epochs, the pause doubles up to maxBackoff.
-const retryBackoff, maxBackoff = 100 * time.Millisecond, 5 * time.Second
+// retryBackoff has the pauses after a request has failed. The first is Kafka's. It only grows if
+// each attempt costs new leader epochs.
+var retryBackoff = backoff.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second}
 
 // Sender decides which requests a controller sends to the brokers in ZooKeeper mode.
 type Sender struct {
@@ -224,7 +225,7 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 		}
 		return
 	}
-	p.retry = now.Add(retryBackoff)
+	p.retry = now.Add(retryBackoff.First)
 	req, ok := r.Body.(*kmsg.LeaderAndISRRequest)
 	if !ok {
 		return
@@ -236,7 +237,7 @@ func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err err
 	}
 	if !repeatable(req, r.Broker) { // the broker may have obeyed, even if it has reported an error
 		p.startOver(r.Broker)
-		p.backoff = min(max(2*p.backoff, retryBackoff), maxBackoff)
+		p.backoff = retryBackoff.Next(p.backoff)
 		p.retry = now.Add(p.backoff)
 	}
 }

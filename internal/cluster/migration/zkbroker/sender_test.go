@@ -193,8 +193,8 @@ func TestFailedStateIsNotRepeated(t *testing.T) {
 		}
 		b.Answered(b.now, b.Next(b.now)[0], new(kmsg.UpdateMetadataResponse), nil)
 	}
-	f(nil, kerr.NetworkException, retryBackoff)
-	f(&kmsg.LeaderAndISRResponse{ErrorCode: kerr.UnknownServerError.Code}, nil, 2*retryBackoff)
+	f(nil, kerr.NetworkException, retryBackoff.First)
+	f(&kmsg.LeaderAndISRResponse{ErrorCode: kerr.UnknownServerError.Code}, nil, 2*retryBackoff.First)
 	b.expect("leaders 1 a-0>1", "metadata 2 live [1 2 3] a-0>1 a-1>2")
 }
 

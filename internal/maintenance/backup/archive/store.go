@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
@@ -226,7 +227,7 @@ func (s *Store) try(ctx context.Context, request func() error) error {
 		if err == nil || IsLoss(err) || errors.Is(err, objstore.ErrRefused) || ctx.Err() != nil || attempt == attempts {
 			return err
 		}
-		s.o.Runtime.Sleep(firstPause << (attempt - 1))
+		s.o.Runtime.Sleep(backoff.Unlimited(firstPause).Pause(attempt - 1))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -167,7 +168,7 @@ func (p *partition) noteTurn(round int64, inVain bool) {
 }
 
 func (p *partition) reschedule(now time.Time, grown bool) {
-	p.pause = min(max(2*p.pause, shortestPause), longestPause)
+	p.pause = backoff.Backoff{First: shortestPause, Max: longestPause}.Next(p.pause)
 	if grown {
 		p.pause = shortestPause
 	}

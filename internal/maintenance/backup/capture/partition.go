@@ -6,6 +6,7 @@ import (
 	"math/bits"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
@@ -120,7 +121,7 @@ func (p *partition) renew(now time.Time) (why string) {
 func (p *partition) dropNext(now time.Time) {
 	p.failedCopies++
 	if p.failedCopies >= quickCopies {
-		p.renewAt = now.Add(time.Minute << min(p.failedCopies-quickCopies, 6))
+		p.renewAt = now.Add(backoff.Backoff{First: time.Minute, Max: 64 * time.Minute}.Pause(p.failedCopies - quickCopies))
 	}
 	if p.current.Stopped != "" && p.current.Stopped != stoppedByFork && p.current.Stopped != stoppedByLoss { // the points must name those
 		p.current.Stopped = p.next.Stopped

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/backup"
@@ -71,7 +72,7 @@ func (r *runner) completePoint() error {
 		a := &attempt{began: r.rt.Now(), markers: map[*partition][]cut.Marker{}}
 		state, err := r.try(a, pause)
 		if a.needsPause {
-			pause *= 2
+			pause = backoff.Unlimited(firstPause).Next(pause)
 		}
 		switch {
 		case errors.Is(err, errHasty):

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/cluster/describe"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
@@ -188,7 +189,7 @@ func (r *runner) pauseAfter(err error, failures int) {
 	if r.o.Failed != nil {
 		r.o.Failed(err)
 	}
-	r.rt.Sleep(retryAfter << min(failures, 6))
+	r.rt.Sleep(backoff.Backoff{First: retryAfter, Max: 16 * time.Second}.Pause(failures))
 }
 
 // open reaches the source and the store, and checks that they belong together.
