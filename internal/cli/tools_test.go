@@ -158,7 +158,8 @@ func TestDoubtfulFiles(t *testing.T) {
 	alter := []string{"--alter", "--topic", "a", "--add-config-file"}
 	refused("line 2: retention.ms has another value in line 1", admin.RunConfigs, "retention.ms=1000\nretention.ms=1", alter...)
 	refused("line 1: expected key=value", admin.RunConfigs, "cleanup.policy\n", alter...)
-	v.Expect("", admin.RunConfigs, append(alter, tooltest.WriteIn(t, dir, "f", tooltest.UTF16("retention.ms = 86400000 \r\nretention.ms 86400000")[2:]))...)
+	refused("save the file as UTF-8", admin.RunConfigs, tooltest.UTF16("retention.ms=1")[2:], alter...)
+	v.Expect("", admin.RunConfigs, append(alter, tooltest.WriteIn(t, dir, "f", tooltest.UTF16("retention.ms = 86400000 \r\nretention.ms 86400000")))...)
 	v.Expect("retention.ms=86400000 sensitive", admin.RunConfigs, "--describe", "--topic", "a")
 }
 

@@ -2,7 +2,7 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -50,7 +50,10 @@ func NewProperties(values map[string]string) *Properties {
 // decodes the file as UTF-8 if it is valid UTF-8, skipping its byte order mark, and as UTF-16 if it
 // has a UTF-16 byte order mark. Misread returns the values that Kafka would read from such a file.
 func ParseProperties(data []byte) (*Properties, error) {
-	text := DecodeText(data)
+	text, err := decodeProperties(data)
+	if err != nil {
+		return nil, err
+	}
 	p, err := parseProperties(text)
 	if err != nil {
 		return nil, err
@@ -68,40 +71,6 @@ func ParseProperties(data []byte) (*Properties, error) {
 		}
 	}
 	return p, nil
-}
-
-// DecodeText converts the contents of a file to UTF-8 without a byte order mark. The file may be
-// UTF-8, UTF-16, as PowerShell writes it, or ISO 8859-1. UTF-16 without a byte order mark must
-// begin with an ASCII character.
-func DecodeText(data []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")), len(data) >= 2 && data[0] != 0 && data[1] == 0:
-		order = binary.LittleEndian
-	case bytes.HasPrefix(data, []byte("\xfe\xff")), len(data) >= 2 && data[0] == 0 && data[1] != 0:
-		order = binary.BigEndian
-	case utf8.Valid(data):
-		return bytes.TrimPrefix(data, []byte("\ufeff"))
-	default:
-		return latin1(data)
-	}
-	var units []uint16
-	for b := data; len(b) >= 2; b = b[2:] {
-		units = append(units, order.Uint16(b))
-	}
-	return bytes.TrimPrefix([]byte(string(utf16.Decode(units))), []byte("\ufeff"))
-}
-
-// latin1 converts ISO 8859-1 to UTF-8.
-func latin1(data []byte) []byte {
-	if !slices.ContainsFunc(data, func(c byte) bool { return c >= utf8.RuneSelf }) {
-		return data
-	}
-	out := make([]byte, 0, len(data)+len(data)/8)
-	for _, c := range data {
-		out = utf8.AppendRune(out, rune(c))
-	}
-	return out
 }
 
 func parseProperties(data []byte) (*Properties, error) {
@@ -423,7 +392,9 @@ func (p *Properties) provider(n string, from Providers) (provider, error) {
 				if err == nil {
 					cache[path], err = ParseProperties(b)
 				}
-				if err != nil {
+				if errors.Is(err, ErrUnmarkedUTF16) {
+					return "", false, configError("config.providers", "Could not read properties from file %s: %v", path, err)
+				} else if err != nil {
 					return "", false, configError("config.providers", "Could not read properties from file %s", path)
 				}
 			}

@@ -39,7 +39,10 @@ func ReadJSONFile(path string) ([]byte, error) {
 	if err != nil || len(b) > maxJSONFile {
 		return nil, unreadable
 	}
-	text := config.DecodeText(b)
+	text, err := config.DecodeText(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s, %w", path, err)
+	}
 	if at, err := checkJSON(text); err != nil {
 		before := text[:min(at, int64(len(text)))]
 		return nil, tool.LineError(path, 1+max(bytes.Count(before, []byte("\n")), bytes.Count(before, []byte("\r"))), err)
@@ -52,6 +55,12 @@ func ReadJSONFile(path string) ([]byte, error) {
 func checkJSON(text []byte) (at int64, err error) {
 	if !bytes.Contains(text, []byte("{")) {
 		return 0, nil
+	}
+	for line := range bytes.Lines(text) {
+		if !utf8.Valid(line) { // package json would change the name of a log directory
+			return at, config.ErrNotUTF8
+		}
+		at += int64(len(line))
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(new(json.RawMessage)); err != nil {

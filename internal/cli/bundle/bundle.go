@@ -130,6 +130,9 @@ func (c *collector) load(overrides []string) error {
 	c.protocol = "PLAINTEXT"
 	if c.commandConfig != "" {
 		p, err := tool.LoadProperties(c.commandConfig)
+		if errors.Is(err, config.ErrUnmarkedUTF16) {
+			return err
+		}
 		if err != nil {
 			return fmt.Errorf("--command-config %s can't be read as a properties file", c.commandConfig)
 		}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -472,7 +471,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 		g.Env.Errorf("Error: %v. No offsets were changed.", err)
 		return tool.Exit(1)
 	}
-	rows, err := parseOffsetRows(path, string(config.DecodeText(text)), groups)
+	rows, err := parseOffsetRows(path, text, groups)
 	if err != nil {
 		return refuse(err)
 	}

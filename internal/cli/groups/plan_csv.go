@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -41,7 +43,11 @@ var spreadsheetError = regexp.MustCompile(`^#([A-Z/0]+[!?]|N/?[ADV])$`)
 var splitThousands = regexp.MustCompile(`^\d+,\d{1,3},\d{3}$`)
 
 // parseOffsetRows parses a reset plan. groups are the values of --group.
-func parseOffsetRows(path, text string, groups []string) (rows []planRow, err error) {
+func parseOffsetRows(path string, data []byte, groups []string) (rows []planRow, err error) {
+	text, err := config.DecodeText(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s, %w", path, err)
+	}
 	type place struct {
 		group string
 		kafka.TopicPartition
@@ -49,7 +55,7 @@ func parseOffsetRows(path, text string, groups []string) (rows []planRow, err er
 	var columns offsetColumns
 	var title error // about a line that is only allowed above a header
 	seen := map[place]planRow{}
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), "\n") {
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
 		line = strings.TrimFunc(line, func(r rune) bool { return r != '\t' && invisible(r) })
 		fields, separated, err := splitRow(line)
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#") && (len(fields) < 4 || !slices.Contains(groups, fields[0])) &&
@@ -191,6 +197,9 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 		return row, fmt.Errorf("expected topic,partition,offset or group,topic,partition,offset, but found %q", fields)
 	case n > at.count || n <= max(at.group, at.topic, at.partition, at.offset):
 		return row, fmt.Errorf("expected %d fields as in line %d, but found %q", at.count, at.line, fields)
+	}
+	if slices.ContainsFunc([]int{at.group, at.topic, at.partition, at.offset}, func(i int) bool { return i >= 0 && !utf8.ValidString(fields[i]) }) {
+		return row, config.ErrNotUTF8
 	}
 	row.line, row.Topic = line, strings.TrimFunc(fields[at.topic], invisible)
 	switch {

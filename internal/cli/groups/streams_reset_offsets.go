@@ -14,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -244,7 +243,7 @@ func (r *streamsReset) readPlan(keys []kafka.TopicPartition) (map[kafka.TopicPar
 	case len(text) == 0:
 		return nil, &client.JavaError{Class: "java.text.ParseException", Text: "Error parsing reset plan CSV file. It is empty,"}
 	}
-	rows, err := parseOffsetRows(path, string(config.DecodeText(text)), []string{r.id})
+	rows, err := parseOffsetRows(path, text, []string{r.id})
 	if err != nil {
 		return nil, err
 	}

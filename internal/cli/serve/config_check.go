@@ -124,6 +124,9 @@ func (c *checked) explainFile(name string, overrides []string) (*config.Report, 
 	p, unresolved, err := parseServerConfig(text, overrides)
 	if err != nil {
 		only := config.Finding{Level: config.LevelError, Text: err.Error(), Fix: "Correct the line."}
+		if errors.Is(err, config.ErrUnmarkedUTF16) {
+			only.Fix = "" // the text has it
+		}
 		return &config.Report{File: name, Roles: []string{}, Keys: []config.ReportKey{}, Checklist: []config.CheckItem{}, Findings: []config.Finding{only}}, nil
 	}
 	var r *config.Report

@@ -181,6 +181,9 @@ func ReadConfig(file string, overrides []string) (*config.Broker, error) {
 		return nil, err
 	}
 	p, unresolved, err := parseServerConfig(b, overrides)
+	if errors.Is(err, config.ErrUnmarkedUTF16) {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
 	if err != nil {
 		return nil, err
 	}

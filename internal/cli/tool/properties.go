@@ -83,6 +83,9 @@ func LoadProperties(path string) (*config.Properties, error) {
 		return nil, err
 	}
 	p, err := config.ParseProperties(b)
+	if errors.Is(err, config.ErrUnmarkedUTF16) {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
 	return p, client.ConfigException(err)
 }
 

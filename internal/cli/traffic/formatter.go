@@ -9,9 +9,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/java"
@@ -193,12 +194,16 @@ func newDeserializer(class, encoding string) (deserializer, error) {
 	switch short {
 	case "StringDeserializer":
 		if e := strings.ToUpper(encoding); strings.HasPrefix(e, "UTF-16") || strings.HasPrefix(e, "UTF_16") {
+			charset := unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
+			if strings.HasSuffix(e, "BE") {
+				charset = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
+			} else if strings.HasSuffix(e, "LE") {
+				charset = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
+			}
+			decoder := charset.NewDecoder()
 			return func(dst, v []byte) ([]byte, error) {
-				u := make([]uint16, len(v)/2)
-				for i := range u {
-					u[i] = binary.BigEndian.Uint16(v[2*i:])
-				}
-				return append(dst, string(utf16.Decode(u))...), nil
+				dst, _, err := transform.Append(decoder, dst, v)
+				return dst, err
 			}, nil
 		}
 		return func(dst, v []byte) ([]byte, error) {

@@ -47,3 +47,24 @@ func TestFormatter(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestStringsInUTF16(t *testing.T) {
+	f := func(encoding, value, want string) {
+		t.Helper()
+		decode, err := newDeserializer("org.apache.kafka.common.serialization.StringDeserializer", encoding)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // a record must not affect the next one
+			if got, err := decode([]byte(">"), []byte(value)); string(got) != ">"+want || err != nil {
+				t.Errorf("%q in %s: %q, %v", value, encoding, got, err)
+			}
+		}
+	}
+	f("UTF-16", "", "")
+	f("UTF-16", "\x00a", "a")
+	f("UTF-16", "\xfe\xff\x00a", "a") // Java writes this
+	f("UTF-16", "\xff\xfea\x00", "a")
+	f("UTF-16BE", "\x00a\x00", "a\ufffd")
+	f("utf-16le", "a\x00", "a")
+}

@@ -67,7 +67,7 @@ func (c *Container) Configure(file string) error {
 func (c *Container) complete(text []byte) ([]byte, error) {
 	given, err := config.ParseProperties(text)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("server.properties: %w", err)
 	}
 	p := properties(given.Map())
 	if p["process.roles"] == "" && p["zookeeper.connect"] != "" {

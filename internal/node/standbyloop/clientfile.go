@@ -28,7 +28,7 @@ func readClientFile(disk vfs.FS, path string) (c clientFile, err error) {
 		}
 	}
 	if c.lines, err = config.ParseProperties(c.text); err != nil {
-		return c, err
+		return c, fmt.Errorf("%s: %w", path, err)
 	}
 	c.Config, err = clientconf.New(clientconf.Admin, c.lines.Map())
 	return c, err

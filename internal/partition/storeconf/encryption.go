@@ -35,8 +35,8 @@ func (k *keys) encryption() (pairs map[string]*rsa.PrivateKey, active string) {
 func (k *keys) keyPair(prefix string) *rsa.PrivateKey {
 	privateKey, publicKey := prefix+".private.key.file", prefix+".public.key.file"
 	// A file that can't be parsed gives no key, which the switch reports.
-	parsed, _ := x509.ParsePKCS8PrivateKey(fromPEM(k.file(privateKey, "an RSA private key")))
-	public, _ := x509.ParsePKIXPublicKey(fromPEM(k.file(publicKey, "an RSA public key")))
+	parsed, _ := x509.ParsePKCS8PrivateKey(k.pemFile(privateKey, "an RSA private key"))
+	public, _ := x509.ParsePKIXPublicKey(k.pemFile(publicKey, "an RSA public key"))
 	private, _ := parsed.(*rsa.PrivateKey)
 	switch {
 	case private == nil:
@@ -50,9 +50,13 @@ func (k *keys) keyPair(prefix string) *rsa.PrivateKey {
 	return private
 }
 
-// fromPEM returns the first block of a file, or nil.
-func fromPEM(file []byte) []byte {
-	block, _ := pem.Decode(config.DecodeText(file))
+// pemFile returns the first block of the file that a key names, or nil.
+func (k *keys) pemFile(key, content string) []byte {
+	text, err := config.DecodeText(k.file(key, content))
+	if err != nil {
+		k.fail(key, "names "+k.text(key)+", which seems to be UTF-16 without a byte order mark", "Save the file as UTF-8.")
+	}
+	block, _ := pem.Decode(text)
 	if block == nil {
 		return nil
 	}

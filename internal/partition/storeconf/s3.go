@@ -2,6 +2,7 @@ package storeconf
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"net/url"
@@ -156,6 +157,9 @@ func readAccessKey(file string) (objstore.AccessKey, error) {
 		return objstore.AccessKey{}, err
 	}
 	p, err := config.ParseProperties(b)
+	if errors.Is(err, config.ErrUnmarkedUTF16) {
+		return objstore.AccessKey{}, fmt.Errorf("%s: %w", file, err)
+	}
 	if err != nil {
 		return objstore.AccessKey{}, fmt.Errorf("%s is not a properties file", file) // err may quote a secret
 	}

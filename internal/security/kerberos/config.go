@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	krb5 "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
@@ -28,8 +29,9 @@ type relation struct{ section, group, key, value string }
 
 // profile is the content of krb5.conf and the files that it includes.
 type profile struct {
-	relations []relation
-	files     []string // already read; an include must not loop
+	misencoded error // also of an included file, whose other errors are ignored
+	relations  []relation
+	files      []string // already read; an include must not loop
 }
 
 // config returns the settings for gokrb5.
@@ -51,6 +53,9 @@ func (l Login) config() (*krb5.Config, error) {
 			return nil, fmt.Errorf("read krb5.conf: %w; name another file with -Djava.security.krb5.conf in KAFKA_OPTS", err)
 		}
 	}
+	if p.misencoded != nil {
+		return nil, p.misencoded
+	}
 	return p.config(), nil
 }
 
@@ -67,11 +72,18 @@ func (p *profile) read(path string) error {
 	if err != nil {
 		return err
 	}
+	text, err := config.DecodeText(data)
+	if err != nil {
+		p.misencoded = fmt.Errorf("%s: %w", path, err)
+	}
 	var section, lastKey string
 	var groups []string
-	for _, line := range strings.FieldsFunc(string(config.DecodeText(data)), func(r rune) bool { return r == '\n' || r == '\r' }) {
+	for _, line := range strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if i := strings.IndexAny(line, "#;"); i >= 0 {
 			line = line[:i]
+		}
+		if !utf8.ValidString(line) {
+			p.misencoded = fmt.Errorf("%s: %w", path, config.ErrNotUTF8)
 		}
 		line = strings.TrimSpace(line)
 		if words := strings.Fields(line); len(words) > 1 && (words[0] == "include" || words[0] == "includedir") {

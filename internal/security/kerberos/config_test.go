@@ -33,6 +33,9 @@ func TestConfig(t *testing.T) {
 	f(defaults+"dns_canonicalize_hostname = False\ndns_fallback = no", "dns=false,false")
 	f(defaults+"clockskew = 10\nticket_lifetime = 1d 2h\nudp_preference_limit = 65535", "skew=10s life=26h0m0s")
 	f(defaults+"clockskew = soon", "skew=5m0s")
+	f(defaults+"default_realm = A # J\xf6rg", "realm=A ")
+	f(defaults+"default_realm = \xd6", "/krb5.conf: the text is not valid UTF-8")
+	f("include "+write(t, dir+"/wide.conf", "[\x00a\x00]\x00"), "/wide.conf: line 1: the text has zero bytes")
 	f("\ufeff[ LibDefaults ]\r\n; one\r\n\tdefault_realm\t=\t\"A\" # two\r\ndefault_realm = B\r\n", "realm=A ")
 	f(defaults+"B = {\ndefault_realm = B\n}\n[appdefaults]\npam = {\ndebug = false\n}\n"+defaults+"default_realm = A", "realm=A ")
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	franz "github.com/twmb/franz-go/pkg/sasl"
+	"golang.org/x/text/encoding/charmap"
 )
 
 // digest is the client of DIGEST-MD5 (RFC 2831), without a security layer. The mechanism is
@@ -71,12 +72,8 @@ func (s *digestSession) Challenge(message []byte) (done bool, reply []byte, err 
 
 // latin1 returns text in ISO 8859-1 if that has all its characters, as the hash requires.
 func latin1(text string) string {
-	var b []byte
-	for _, r := range text {
-		if r > 0xff {
-			return text
-		}
-		b = append(b, byte(r))
+	if narrow, err := charmap.ISO8859_1.NewEncoder().String(text); err == nil {
+		return narrow
 	}
-	return string(b)
+	return text
 }

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
@@ -22,6 +23,8 @@ type parser struct {
 	text string
 	at   int
 	err  error
+	// ofFile means that nothing has checked the encoding yet. Comments may have any.
+	ofFile bool
 }
 
 var (
@@ -49,7 +52,7 @@ func parseEntry(text string) (module, error) {
 
 // parseFile parses a JAAS file, which has sections of the form Name { modules };
 func parseFile(text string) (map[string][]module, error) {
-	p, sections := parser{text: text}, map[string][]module{}
+	p, sections := parser{text: text, ofFile: true}, map[string][]module{}
 	for p.more() {
 		name := p.word("the name of a section")
 		p.expect('{')
@@ -112,6 +115,9 @@ func (p *parser) word(expected string) string {
 	if s == "" {
 		p.fail(expected)
 		return ""
+	}
+	if p.ofFile && !utf8.ValidString(s) { // it would be another password than its author means
+		p.fail("valid UTF-8; save the file as UTF-8")
 	}
 	p.at += len(s)
 	if s[0] != '"' && s[0] != '\'' {

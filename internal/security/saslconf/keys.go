@@ -195,8 +195,12 @@ func (k *keySet) fetch(ctx context.Context, now time.Time) error {
 // parse returns the usable keys in a document. A set without any is valid, because the provider may
 // have withdrawn the old ones.
 func (k *keySet) parse(data []byte) (keys []jsonKey, err error) {
+	text, err := config.DecodeText(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %s: %w", k.from.key, k.from.url.Redacted(), err)
+	}
 	var set struct{ Keys []map[string]any }
-	_ = json.Unmarshal(config.DecodeText(data), &set) // an entry that is no object must not hide the others
+	_ = json.Unmarshal(text, &set) // an entry that is no object must not hide the others
 	if set.Keys == nil {
 		return nil, fmt.Errorf("%s: %s is not a JSON Web Key Set", k.from.key, k.from.url.Redacted())
 	}

@@ -188,7 +188,11 @@ func readSections() (sections map[string][]module, path string, err error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("read the JAAS file in %s: %w", fileProperty, err)
 	}
-	if sections, err = parseFile(string(config.DecodeText(data))); err != nil {
+	text, err := config.DecodeText(data)
+	if err == nil {
+		sections, err = parseFile(string(text))
+	}
+	if err != nil {
 		return nil, "", fmt.Errorf("%s: %w", path, err)
 	}
 	return sections, path, nil

@@ -73,6 +73,22 @@ func TestJAASFile(t *testing.T) {
 	contains(t, "expected KAFKA_OPTS to define", err)
 }
 
+// A password should arrive unchanged or not at all.
+func TestEncodingsOfJAASFile(t *testing.T) {
+	f := func(text, want string) {
+		t.Helper()
+		path := file(t, text)
+		t.Setenv("KAFKA_OPTS", "-Djava.security.auth.login.config="+path)
+		sections, _, err := readSections()
+		contains(t, strings.ReplaceAll(want, "FILE", path), sections, err)
+	}
+	f("// J\xf6rg\n/* \xf6 */ A { B required p=\"ö\"; };", "map[p:ö]")
+	f("A {\nB required p=\"\xf6\"; };", "FILE: line 2, column 14: expected valid UTF-8; save the file as UTF-8")
+	wide := strings.Join(strings.Split("A { B required p=_; };", ""), "\x00") + "\x00"
+	f("\xff\xfe"+strings.Replace(wide, "_", "\xf6", 1), "map[p:ö]")
+	f(wide, "FILE: line 1: the text has zero bytes")
+}
+
 func TestRefusedSettings(t *testing.T) {
 	t.Setenv("KAFKA_OPTS", "")
 	f := func(want string, p Properties) {

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	franz "github.com/twmb/franz-go/pkg/sasl"
 	franzoauth "github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -177,7 +178,14 @@ func fileTokens(from *endpoint, check func(token string) error) localTokens {
 		if err != nil {
 			return "", err
 		}
-		token := strings.TrimSpace(string(config.DecodeText(data)))
+		text, err := config.DecodeText(data)
+		if err == nil && !utf8.Valid(text) {
+			err = config.ErrNotUTF8
+		}
+		if err != nil {
+			return "", fmt.Errorf("%s: %s: %w", from.key, from.url.Redacted(), err)
+		}
+		token := strings.TrimSpace(string(text))
 		if err := check(token); err != nil {
 			return "", fmt.Errorf("%s: %w", from.key, err)
 		}

@@ -19,6 +19,7 @@ import (
 	"unicode"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
+	"golang.org/x/text/encoding/charmap"
 
 	"github.com/highwater/highwater/internal/config"
 )
@@ -193,11 +194,14 @@ func (st *store) read(path string, pass secrets) error {
 	case len(data) > 1 && data[0] == 0x30 && data[1] >= 0x80: // a long ASN.1 sequence
 		return st.parsePKCS12(data, pass)
 	}
-	text := string(config.DecodeText(data))
-	if !strings.Contains(text, "-----BEGIN") {
+	text, err := config.DecodeText(data)
+	if err != nil {
+		return fmt.Errorf("the file is neither JKS, PKCS12 nor PEM: %w", err)
+	}
+	if !bytes.Contains(text, []byte("-----BEGIN")) {
 		return errors.New("the file is neither JKS, PKCS12 nor PEM")
 	}
-	return st.parsePEM(text, pass)
+	return st.parsePEM(string(text), pass)
 }
 
 // pemBlock matches a PEM block. Package pem needs line breaks, which a value in a properties file
@@ -327,10 +331,8 @@ func (st *store) parseJKS(data []byte, pass secrets) error {
 }
 
 // latin1 encodes a password for the JKS library, which takes each byte for a character.
-func latin1(password string) (out []byte) {
-	for _, r := range password {
-		out = append(out, byte(r))
-	}
+func latin1(password string) []byte {
+	out, _ := charmap.ISO8859_1.NewEncoder().Bytes([]byte(password)) // parseJKS has checked it
 	return out
 }
 

@@ -69,7 +69,11 @@ func (f *files) read(pathVariable, name, prefix string) error {
 	}
 	isUTF16, hasTilde := bytes.IndexByte(data, 0) >= 0, strings.HasPrefix(variable(pathVariable), "~/")
 	f.unusual = f.unusual || isUTF16 || hasTilde
-	sections, err := f.parse(string(config.DecodeText(data)), prefix)
+	var sections map[string]section
+	text, err := config.DecodeText(data)
+	if err == nil {
+		sections, err = f.parse(string(text), prefix)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", errFiles, path, err)
 	}

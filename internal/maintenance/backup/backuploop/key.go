@@ -44,8 +44,12 @@ func parseKey(data []byte) ([]byte, error) {
 	if isRawKey(data) {
 		return data[:keySize], nil
 	}
+	decoded, err := config.DecodeText(data)
+	if err != nil {
+		return nil, err
+	}
 	var words []string
-	for _, line := range strings.FieldsFunc(string(config.DecodeText(data)), func(r rune) bool { return r == '\r' || r == '\n' }) {
+	for _, line := range strings.FieldsFunc(string(decoded), func(r rune) bool { return r == '\r' || r == '\n' }) {
 		line, _, _ = strings.Cut(line, "#")
 		words = append(words, strings.Fields(line)...)
 	}

@@ -130,7 +130,11 @@ func readAuthorities(path string) (certificates []*x509.Certificate, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	for block, rest := pem.Decode(config.DecodeText(data)); block != nil; block, rest = pem.Decode(rest) {
+	text, err := config.DecodeText(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		// A system's bundle may have old certificates that Go refuses.
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			certificates = append(certificates, c)
