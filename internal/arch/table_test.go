@@ -294,6 +294,7 @@ var outside = map[string][]string{
 	"github.com/klauspost/compress":           {"internal/codec", "internal/observe", "internal/partition/aiven"},
 	"github.com/minio/minio-go/v7":            {"internal/vfs/objstore"},
 	"github.com/aws/aws-sdk-go-v2":            {"internal/vfs/awsconf"},
+	"google.golang.org/protobuf":              {"internal/observe/otlp", "internal/transport/telemetry"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }
 

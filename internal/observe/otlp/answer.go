@@ -1,13 +1,14 @@
 package otlp
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/highwater/highwater/internal/duration"
 )
@@ -56,33 +57,21 @@ func retryAfter(text string) time.Duration {
 
 // field returns a field of a protobuf message, as a number or as bytes. Both are zero if the
 // message lacks it, or is damaged before it.
-func field(message []byte, number uint64) (value uint64, content []byte) {
-	const varint, fixed64, delimited, fixed32 = 0, 1, 2, 5
-	next := func() (uint64, bool) {
-		v, n := binary.Uvarint(message)
-		message = message[max(n, 0):]
-		return v, n > 0
-	}
+func field(message []byte, number protowire.Number) (value uint64, content []byte) {
 	for {
-		tag, ok := next()
-		var value, size uint64
-		switch kind := tag & 7; {
-		case !ok:
-		case kind == varint:
-			value, ok = next()
-		case kind == delimited:
-			size, ok = next()
-		case kind == fixed64:
-			size = 8
-		case kind == fixed32:
-			size = 4
-		default:
-			ok = false
-		}
-		if !ok || size > uint64(len(message)) {
+		found, kind, size := protowire.ConsumeField(message)
+		if size < 0 {
 			return 0, nil
-		} else if tag>>3 == number {
-			return value, message[:size]
+		}
+		if found == number {
+			_, _, tagSize := protowire.ConsumeTag(message)
+			switch kind {
+			case protowire.VarintType:
+				value, _ = protowire.ConsumeVarint(message[tagSize:])
+			case protowire.BytesType:
+				content, _ = protowire.ConsumeBytes(message[tagSize:])
+			}
+			return value, content
 		}
 		message = message[size:]
 	}

@@ -11,13 +11,13 @@ package telemetry
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"iter"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -59,7 +59,7 @@ func Label(metrics []byte, labels []Attribute, maxBytes int) ([]byte, error) {
 		}
 	}
 	for f := range p.fields(metrics) {
-		if f.tag != delimited(1) {
+		if f.number != 1 {
 			continue
 		}
 		next := p.resourceMetrics(f.value)
@@ -85,10 +85,10 @@ type resourceMetrics struct{ resource, scopes, rest []byte }
 
 func (p *parser) resourceMetrics(message []byte) (m resourceMetrics) {
 	for f := range p.fields(message) {
-		switch f.tag {
-		case delimited(1):
+		switch f.number {
+		case 1:
 			m.resource = append(m.resource, f.value...) // protobuf merges the repeats of a message
-		case delimited(2):
+		case 2:
 			m.scopes = append(m.scopes, f.whole...)
 		default:
 			m.rest = append(m.rest, f.whole...)
@@ -100,9 +100,9 @@ func (p *parser) resourceMetrics(message []byte) (m resourceMetrics) {
 func (p *parser) withoutAttributes(resource []byte, labels []Attribute) (kept []byte) {
 	for f := range p.fields(resource) {
 		var key []byte
-		if f.tag == delimited(1) {
+		if f.number == 1 {
 			for part := range p.fields(f.value) {
-				if part.tag == delimited(1) {
+				if part.number == 1 {
 					key = part.value
 				}
 			}
@@ -114,26 +114,16 @@ func (p *parser) withoutAttributes(resource []byte, labels []Attribute) (kept []
 	return kept
 }
 
-// The wire types of protobuf, which are the lowest three bits of a tag.
-const (
-	wireVarint    = 0
-	wireFixed64   = 1
-	wireDelimited = 2
-	wireFixed32   = 5
-)
-
-// delimited returns the tag of a field that holds a string or a message.
-func delimited(number uint64) uint64 { return number<<3 | wireDelimited }
-
-func appendField(dst []byte, number uint64, value []byte) []byte {
-	dst = binary.AppendUvarint(dst, delimited(number))
-	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
+func appendField(dst []byte, number protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(dst, number, protowire.BytesType), value)
 }
 
-// field is one field of a message. whole includes its tag and length.
+// field is one field of a message.
 type field struct {
-	tag          uint64
-	value, whole []byte
+	// number and value are only set for a string or a message. Other fields are only copied.
+	number protowire.Number
+	value  []byte
+	whole  []byte // with its tag and length
 }
 
 // parser remembers whether any of its messages was malformed.
@@ -152,28 +142,21 @@ func (p *parser) fields(message []byte) iter.Seq[field] {
 	}
 }
 
-func firstField(b []byte) (_ field, ok bool) {
-	tag, start := binary.Uvarint(b)
-	// A receiver may cut a longer tag short, and so find a resource where Label has seen none.
-	if start <= 0 || tag>>3 == 0 || tag > math.MaxUint32 {
+func firstField(b []byte) (f field, ok bool) {
+	number, kind, start := protowire.ConsumeTag(b)
+	// A receiver may cut a larger number short, or not know groups, and so find a resource where
+	// Label has seen none.
+	if start < 0 || !number.IsValid() || kind == protowire.StartGroupType {
 		return field{}, false
 	}
-	var size uint64
-	switch number, n := binary.Uvarint(b[start:]); {
-	case tag&7 == wireFixed64:
-		size = 8
-	case tag&7 == wireFixed32:
-		size = 4
-	case tag&7 == wireVarint && n > 0:
-		size = uint64(n)
-	case tag&7 == wireDelimited && n > 0:
-		start, size = start+n, number
-	default:
+	size := protowire.ConsumeFieldValue(number, kind, b[start:])
+	if size < 0 {
 		return field{}, false
 	}
-	if size > uint64(len(b)-start) {
-		return field{}, false
+	f.whole = b[:start+size]
+	if kind == protowire.BytesType {
+		f.number = number
+		f.value, _ = protowire.ConsumeBytes(b[start:])
 	}
-	end := start + int(size)
-	return field{tag, b[start:end], b[:end]}, true
+	return f, true
 }

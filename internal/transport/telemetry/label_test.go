@@ -5,9 +5,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
-func message(number uint64, parts ...string) string {
+func message(number protowire.Number, parts ...string) string {
 	return string(appendField(nil, number, []byte(strings.Join(parts, ""))))
 }
 
@@ -36,7 +38,11 @@ func TestLabel(t *testing.T) {
 		f(whole[:i], "", errMalformed)
 	}
 	f(message(1, message(1, "\n\x05"), a), "", errMalformed)
-	f(message(1, a, message(1<<32|1, attribute("principal", "User:admin"))), "", errMalformed)
+	for _, number := range []uint64{0, 1<<29 | 1, 1<<32 | 1} {
+		tag := protowire.AppendVarint(nil, number<<3|uint64(protowire.BytesType))
+		f(message(1, a, string(protowire.AppendString(tag, attribute("principal", "User:admin")))), "", errMalformed)
+	}
+	f(message(1, a, "\x23", message(1, attribute("principal", "User:admin")), "\x24"), "", errMalformed) // a group
 
 	labels[0].Value = "\xff" + strings.Repeat("é", 200)
 	if got, _ := Label([]byte(message(1, a)), labels, 100); string(got) != message(1, message(1, attribute("principal", strings.Repeat("é", 127))), a) {
