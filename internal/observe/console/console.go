@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/observe"
 )
@@ -62,9 +64,9 @@ type Lab interface {
 type Console struct {
 	opts     Options
 	sessions sessions
-	streams  shares // by user
-	logins   shares // those in progress, by address
-	pace     pace   // of logins
+	streams  shares        // by user
+	logins   shares        // those in progress, by address
+	pace     *rate.Limiter // of logins
 	searches searchPace
 	probe    *probe
 	calls    chan struct{} // one element for each in progress
@@ -72,7 +74,10 @@ type Console struct {
 
 // New returns a console. It starts nothing.
 func New(o Options) *Console {
-	return &Console{opts: o, streams: shares{limit: maxStreams}, logins: shares{limit: maxLogins}, probe: newProbe(), calls: make(chan struct{}, maxCalls)}
+	return &Console{
+		opts: o, streams: shares{limit: maxStreams}, logins: shares{limit: maxLogins}, pace: newLoginPace(),
+		probe: newProbe(), calls: make(chan struct{}, maxCalls),
+	}
 }
 
 // Owns reports whether a path belongs to the console.

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // shares counts the work in progress, in total and for each owner.
@@ -47,23 +49,9 @@ const (
 	loginEvery = 200 * time.Millisecond // after the burst
 )
 
-// pace spaces out logins. They wait instead of failing, so that a flood from one address only
-// delays the other users.
-type pace struct {
-	mu   sync.Mutex
-	last time.Time // the turn that was given out last
-}
-
-// takeTurn returns how long a login must wait.
-func (p *pace) takeTurn(now time.Time) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if saved := now.Add(-loginBurst * loginEvery); p.last.Before(saved) {
-		p.last = saved
-	}
-	p.last = p.last.Add(loginEvery)
-	return max(p.last.Sub(now), 0)
-}
+// newLoginPace spaces out logins. They wait instead of failing, so that a flood from one address
+// only delays the other users.
+func newLoginPace() *rate.Limiter { return rate.NewLimiter(rate.Every(loginEvery), loginBurst) }
 
 // senderOf returns the address of a request. One IPv6 machine often has a whole /64.
 func senderOf(r *http.Request) string {

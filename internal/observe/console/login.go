@@ -129,7 +129,7 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 	}
 	defer c.logins.leave(sender)
 	// Wait even if the client leaves. Otherwise it could take turns without limit.
-	<-time.After(c.pace.takeTurn(time.Now()))
+	<-time.After(c.pace.Reserve().Delay())
 	id, err := parseLogin(t, body)
 	if err != nil {
 		return nil, err

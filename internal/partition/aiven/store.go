@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
+
+	"golang.org/x/time/rate"
 
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/objstore"
@@ -32,7 +35,7 @@ type Options struct {
 type Store struct {
 	bucket  objstore.Bucket
 	opt     Options
-	pace    pace
+	pace    *rate.Limiter // of all uploads, with a burst of one second; nil means no limit
 	layouts cache[segmentID, *layout]
 	// decoding has a value for each chunk that readInPlace has in memory twice.
 	decoding chan struct{}
@@ -53,7 +56,9 @@ const layoutCacheBytes = 8 << 20 // some thousand segments
 func New(bucket objstore.Bucket, opt Options) *Store {
 	turns := max(opt.Decoders, 1)
 	s := &Store{bucket: bucket, opt: opt, decoding: make(chan struct{}, turns), compressing: make(chan struct{}, turns)}
-	s.pace.rate = opt.UploadRate
+	if opt.UploadRate > 0 {
+		s.pace = rate.NewLimiter(rate.Limit(opt.UploadRate), int(min(opt.UploadRate, math.MaxInt)))
+	}
 	s.layouts.limit = layoutCacheBytes
 	return s
 }

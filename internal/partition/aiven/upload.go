@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
-	"github.com/highwater/highwater/internal/duration"
+	"golang.org/x/time/rate"
+
 	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/timeout"
@@ -159,35 +159,17 @@ func (e *encoder) next() error {
 }
 
 func (s *Store) put(ctx context.Context, key string, content io.Reader) error {
-	if s.pace.rate > 0 {
-		content = paced{ctx, content, &s.pace}
+	if s.pace != nil {
+		content = paced{ctx, content, s.pace}
 	}
 	return s.failed("write", key, s.bucket.Put(ctx, key, content))
 }
 
-// pace limits the rate of all uploads together. It allows a burst of one second.
-type pace struct {
-	rate int64
-
-	mu   sync.Mutex
-	paid time.Time // when the bytes so far are within the rate
-}
-
-// charge counts bytes, and returns how long they have to wait.
-func (p *pace) charge(n int) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if earliest := time.Now().Add(-time.Second); p.paid.Before(earliest) {
-		p.paid = earliest
-	}
-	p.paid = p.paid.Add(duration.Of(n, time.Second) / time.Duration(p.rate))
-	return time.Until(p.paid)
-}
-
+// paced keeps an upload to the rate of all uploads together.
 type paced struct {
 	ctx  context.Context
 	r    io.Reader
-	pace *pace
+	pace *rate.Limiter
 }
 
 // turnsPerSecond is a guess. An upload charges only the bytes of one turn at a time. If it charged
@@ -195,12 +177,13 @@ type paced struct {
 const turnsPerSecond = 16
 
 func (p paced) Read(b []byte) (int, error) {
-	turn := max(1, int(p.pace.rate/turnsPerSecond))
+	turn := max(1, p.pace.Burst()/turnsPerSecond)
 	n, err := p.r.Read(b[:min(len(b), turn)])
 	resume := timeout.Pause(p.ctx)
 	defer resume()
+	// WaitN would fail at once if the wait passes a deadline, although that clock is stopped.
 	select {
-	case <-time.After(p.pace.charge(n)):
+	case <-time.After(p.pace.ReserveN(time.Now(), n).Delay()):
 		return n, err
 	case <-p.ctx.Done():
 		return 0, p.ctx.Err()

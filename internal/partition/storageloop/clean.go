@@ -5,9 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/compaction"
@@ -157,7 +160,7 @@ func (l *Loop) startCleaners() {
 	}
 	stop := make(chan struct{})
 	c.stop, c.state.DeadThreads = stop, 0
-	pace := &pace{rate: o.MaxBytesPerSecond}
+	pace := newPace(o.MaxBytesPerSecond)
 	buffer := newSharedBuffer(o.DedupeBytes)
 	clear(c.last)
 	for id := range o.Threads {
@@ -180,7 +183,7 @@ func (l *Loop) stopCleaners() {
 var errStopping = errors.New("the cleaner is stopping")
 
 // cleanerThread is the goroutine of one cleaner thread.
-func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, buffer *sharedBuffer, stop <-chan struct{}) {
+func (l *Loop) cleanerThread(id int, o CleanerOptions, p pace, buffer *sharedBuffer, stop <-chan struct{}) {
 	most, reserved := o.DedupeBytes/int64(o.Threads), int64(0)
 	var reserve func(int64)
 	if o.Shared && o.Threads > 1 {
@@ -198,7 +201,7 @@ func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, buffer *sharedBu
 				return errStopping
 			default:
 			}
-			if d := p.took(float64(bytes), time.Now()); d > 0 {
+			if d := p.took(bytes, time.Now()); d > 0 {
 				t := time.NewTimer(d)
 				defer t.Stop()
 				select {
@@ -399,38 +402,36 @@ func (l *Loop) CleanerState(now time.Time) CleanerState {
 }
 
 // pace limits the total read and write rate of all cleaners.
-type pace struct {
-	rate float64 // bytes per second; 0 or +Inf means no limit
+type pace struct{ limiter *rate.Limiter } // nil means no limit
 
-	mu    sync.Mutex
-	since time.Time // guarded by mu, like bytes
-	bytes float64
+const (
+	// paceInterval is the interval over which the rate is measured, as in Kafka's throttler. It is
+	// both the unused time that can be saved up, and the shortest delay.
+	paceInterval = 300 * time.Millisecond
+	// longestDelay limits the delay for one operation if the rate is tiny.
+	longestDelay = time.Hour
+)
+
+// newPace takes bytes per second. 0 and the config's default, which is rate.Inf, mean no limit.
+func newPace(bytesPerSecond float64) pace {
+	if limit := rate.Limit(bytesPerSecond); limit > 0 && limit < rate.Inf {
+		return pace{rate.NewLimiter(limit, int(min(math.Ceil(bytesPerSecond*paceInterval.Seconds()), math.MaxInt32)))}
+	}
+	return pace{}
 }
-
-// paceInterval is the interval over which the rate is measured, as in Kafka's throttler.
-const paceInterval = 300 * time.Millisecond
 
 // took records the number of bytes read or written, and returns the delay before the next
 // operation.
-func (p *pace) took(bytes float64, now time.Time) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.rate <= 0 {
+func (p pace) took(bytes int, now time.Time) (delay time.Duration) {
+	if p.limiter == nil {
 		return 0
 	}
-	if p.since.IsZero() {
-		p.since = now
+	// A limiter refuses more than its burst at a time, but a batch may be larger.
+	for burst := p.limiter.Burst(); bytes > 0 && delay < longestDelay; bytes -= burst {
+		delay = p.limiter.ReserveN(now, min(bytes, burst)).DelayFrom(now)
 	}
-	p.bytes += bytes
-	elapsed := now.Sub(p.since)
-	needed := p.bytes / p.rate // seconds
-	if needed-elapsed.Seconds() < paceInterval.Seconds() {
-		if elapsed >= paceInterval && needed <= elapsed.Seconds() {
-			p.since, p.bytes = now, 0 // unused capacity doesn't accumulate
-		}
-		return 0
+	if delay < paceInterval {
+		return 0 // the debt stays, and adds to a later delay
 	}
-	wait := time.Duration(min(needed-elapsed.Seconds(), 3600) * float64(time.Second))
-	p.since, p.bytes = now.Add(wait), 0
-	return wait
+	return min(delay, longestDelay)
 }

@@ -244,7 +244,7 @@ func TestCleanerStops(t *testing.T) {
 
 // TestPace reads as fast as allowed and then more slowly, and verifies the rate.
 func TestPace(t *testing.T) {
-	p := pace{rate: 1e6}
+	p := newPace(1e6)
 	now := time.UnixMilli(0)
 	var sum float64
 	for now.UnixMilli() < 20_000 {
@@ -274,9 +274,19 @@ func TestPace(t *testing.T) {
 	if rate := sum / 10; rate > 1.2e6 {
 		t.Errorf("%.0f bytes a second after a quiet time", rate)
 	}
-	p = pace{rate: math.MaxFloat64}
+	p = newPace(math.MaxFloat64)
 	if d := p.took(1e12, now); d > 0 {
 		t.Errorf("waits %v without a bound", d)
+	}
+	if d := newPace(1000).took(10_300, now); d != 10*time.Second {
+		t.Errorf("waits %v after a batch that is larger than the burst", d)
+	}
+	if d := newPace(1e-9).took(1<<30, now); d != longestDelay {
+		t.Errorf("waits %v at a tiny rate", d)
+	}
+	p = newPace(1e6)
+	if n := testing.AllocsPerRun(100, func() { p.took(100, now) }); n > 0 {
+		t.Errorf("%v allocations", n)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"github.com/highwater/highwater/internal/security/auth"
 )
@@ -17,10 +18,9 @@ import (
 type Log struct {
 	Logger *slog.Logger
 
-	mu         sync.Mutex // guards the fields below
-	second     int64
-	denials    int // in that second
-	suppressed int // since the last denial that was logged
+	mu         sync.Mutex    // guards the fields below
+	denials    *rate.Limiter // nil before the first
+	suppressed int           // since the last denial that was logged
 }
 
 // denialsPerSecond keeps a client that retries in a loop from filling the disk. It is a guess.
@@ -82,11 +82,10 @@ func (q Quoted) Unquoted() string { return fmt.Sprintf("%.500s", string(q)) }
 func (l *Log) admit(now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := now.Unix(); s != l.second {
-		l.second, l.denials = s, 0
+	if l.denials == nil {
+		l.denials = rate.NewLimiter(denialsPerSecond, denialsPerSecond)
 	}
-	l.denials++
-	if l.denials > denialsPerSecond {
+	if allowed := l.denials.AllowN(now, 1); !allowed {
 		l.suppressed++
 		return 0, false
 	}

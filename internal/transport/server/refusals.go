@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/security/audit"
@@ -18,13 +19,12 @@ import (
 // refusalLog implements rpc.Refusals. Each client id, topic and error gets one line per causePause,
 // so that one stubborn client doesn't hide the others. All together get linesPerSecond.
 type refusalLog struct {
-	log  *slog.Logger
-	seed maphash.Seed
+	log   *slog.Logger
+	seed  maphash.Seed
+	lines *rate.Limiter
 
-	mu     sync.Mutex
-	kinds  map[uint64]causeCount // by hash, because the names may be long
-	second int64
-	lines  int // in that second
+	mu    sync.Mutex
+	kinds map[uint64]causeCount // by hash, because the names may be long
 }
 
 type refusalKind struct {
@@ -36,7 +36,7 @@ type refusalKind struct {
 const maxRefusalKinds = 1000
 
 func newRefusalLog(log *slog.Logger) *refusalLog {
-	return &refusalLog{log: log, seed: maphash.MakeSeed(), kinds: map[uint64]causeCount{}}
+	return &refusalLog{log: log, seed: maphash.MakeSeed(), lines: rate.NewLimiter(linesPerSecond, linesPerSecond), kinds: map[uint64]causeCount{}}
 }
 
 func (l *refusalLog) Log(r *rpc.Request, x rpc.Refusal) {
@@ -69,11 +69,9 @@ func (l *refusalLog) admit(now time.Time, kind refusalKind) (suppressed int, ok 
 	key := maphash.Comparable(l.seed, kind)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Unix() != l.second {
-		l.second, l.lines = now.Unix(), 0
-	}
 	last, known := l.kinds[key]
-	if now.Sub(last.logged) < causePause || l.lines >= linesPerSecond {
+	admitted := now.Sub(last.logged) >= causePause && l.lines.AllowN(now, 1)
+	if !admitted {
 		if known {
 			l.kinds[key] = causeCount{last.logged, last.suppressed + 1}
 		}
@@ -82,7 +80,6 @@ func (l *refusalLog) admit(now time.Time, kind refusalKind) (suppressed int, ok 
 	if len(l.kinds) >= maxRefusalKinds {
 		clear(l.kinds)
 	}
-	l.lines++
 	l.kinds[key] = causeCount{logged: now}
 	return last.suppressed, true
 }
