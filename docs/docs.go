@@ -3,8 +3,8 @@ package docs
 
 import "embed"
 
-// Pages has the seven parts, and the pointers to pages that have moved.
+// Pages has the seven parts of the manual.
 //
-//go:embed README.md config.md containers.md
+//go:embed README.md
 //go:embed start concepts applications move operations fix runbooks reference
 var Pages embed.FS

@@ -49,8 +49,8 @@ func TestLinks(t *testing.T) {
 			}
 		}
 	}
-	for name, text := range all {
-		if strings.HasPrefix(name, "docs/") && !linked[name] && !isPointer(text) {
+	for name := range all {
+		if strings.HasPrefix(name, "docs/") && !linked[name] {
 			t.Errorf("no page links to %s", name)
 		}
 	}

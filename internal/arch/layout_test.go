@@ -97,7 +97,8 @@ func TestTools(t *testing.T) {
 
 // onlyGo lists the black-box tests that need nothing but Go, and therefore have no build tag.
 var onlyGo = []string{"test/compat/tools/golden_test.go", "test/security/guards_test.go",
-	"test/upgrade/backup_test.go", "test/upgrade/formats_test.go", "test/upgrade/killed_test.go", "test/upgrade/pair_test.go", "test/upgrade/upgrade_test.go"}
+	"test/upgrade/backup_test.go", "test/upgrade/formats_test.go", "test/upgrade/interfaces_test.go",
+	"test/upgrade/killed_test.go", "test/upgrade/pair_test.go", "test/upgrade/upgrade_test.go"}
 
 // TestTiers tests that go test ./... leaves out the other black-box tests, and that a tier runs
 // them.

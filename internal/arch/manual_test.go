@@ -48,18 +48,18 @@ func TestRunbooks(t *testing.T) {
 }
 
 // isGuide reports whether a page describes a task of an operator.
-func isGuide(t *testing.T, name string) bool {
+func isGuide(name string) bool {
 	part := strings.Split(strings.TrimPrefix(name, "docs/"), "/")[0]
 	isTask := slices.Contains([]string{"operations", "fix", "runbooks"}, part) && path.Ext(name) == ".md"
 	overviews := []string{"README.md", "console.md", "run.md"}
-	return isTask && !slices.Contains(overviews, path.Base(name)) && !isPointer(read(t, name))
+	return isTask && !slices.Contains(overviews, path.Base(name))
 }
 
 // TestGuidesShowOutput tests that each guide and runbook shows what a command prints. Package
 // test/manual compares such output with the real one.
 func TestGuidesShowOutput(t *testing.T) {
 	for _, f := range files(t) {
-		if isGuide(t, f) && !showsOutput(read(t, f)) {
+		if isGuide(f) && !showsOutput(read(t, f)) {
 			t.Errorf("%s has no console block with output; see test/manual/doc.go, or move it to docs/reference", f)
 		}
 	}
@@ -103,34 +103,9 @@ func TestNoCommitNames(t *testing.T) {
 	}
 }
 
-// isPointer reports whether a page only says where its text has moved.
-func isPointer(text string) bool { return strings.Contains(text, "\nThis page has moved to [") }
-
-// TestPublishedPages keeps the pages and headings that released messages, files and alerts name.
-func TestPublishedPages(t *testing.T) {
-	const runbooks = "backup broker-lagging certificate-expiring compaction-failing consumer-lag disk-full disk-slow file-descriptors " +
-		"log-offline logins-failing mirror-behind mirror-gap node-down node-unreliable overloaded partitions-offline quorum-lost " +
-		"records-damaged remote-storage standby transaction-open unclean-election"
-	published := strings.Fields("config containers reference/kafka-settings reference/migration-settings reference/standby " +
-		"operations/backup-service operations/kubernetes operations/kubernetes-security operations/quorum-loss " +
-		"operations/replace-certificate operations/unclean-election operations/tiered-storage#stop " +
-		"operations/tiered-storage#start-a-copy-of-a-cluster")
-	for _, name := range strings.Fields(runbooks) {
-		published = append(published, "runbooks/"+name)
-	}
-	all := pages(t)
-	for _, link := range published {
-		name, anchor, _ := strings.Cut(link, "#")
-		if text := all["docs/"+name+".md"]; text == "" || anchor != "" && !slices.Contains(anchors(text), anchor) {
-			t.Errorf("docs must keep %s, or a pointer there", link)
-		}
-	}
-}
-
 // isForUsers reports whether a page belongs to the manual's seven parts.
-func isForUsers(name, text string) bool {
-	isInPart := strings.HasPrefix(name, "docs/") && path.Dir(name) != "docs" && !strings.HasPrefix(name, "docs/contributors/")
-	return isInPart && !isPointer(text)
+func isForUsers(name string) bool {
+	return strings.HasPrefix(name, "docs/") && path.Dir(name) != "docs" && !strings.HasPrefix(name, "docs/contributors/")
 }
 
 // TestOpeningPages tests that each folder's README.md lists its pages by their titles. The site's
@@ -138,7 +113,7 @@ func isForUsers(name, text string) bool {
 func TestOpeningPages(t *testing.T) {
 	all := pages(t)
 	for name, text := range all {
-		if !isForUsers(name, text) {
+		if !isForUsers(name) {
 			continue
 		}
 		folder, link := path.Dir(name), path.Base(name)
@@ -161,7 +136,7 @@ func TestGuidesStandAlone(t *testing.T) {
 	mayNameRelease := regexp.MustCompile(`(grade|performance|performance-methods|reference/agents)\.md$`)
 	release := regexp.MustCompile(`(^|[^.\d])0\.[1-9]\.0\b`)
 	for name, text := range pages(t) {
-		if !isForUsers(name, text) {
+		if !isForUsers(name) {
 			continue
 		}
 		if strings.Contains(text, "/contributors/") && !mayLink.MatchString(name) {

@@ -266,11 +266,11 @@ func TestOldestSegmentsDeleted(t *testing.T) {
 	}
 }
 
-// TestAlternation runs a node with release 0.3.0 and with Kafka in turn, and with this version
-// in between. The others don't maintain the list of segments, but compact and delete.
+// TestAlternation runs a node with the last release and with Kafka in turn, and with this version
+// in between. Kafka doesn't maintain the list of segments, but compacts and deletes.
 func TestAlternation(t *testing.T) {
 	t.Parallel()
-	released, err := peer.Released(peer.BeforeSegmentLists)
+	released, err := peer.Released(peer.LastRelease)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,6 @@ type member struct {
 	roles      string   // process.roles
 	joins      bool     // a controller that doesn't belong to the first quorum
 	properties []string // its own
-	binary     string   // another version of Highwater
 }
 
 const (
@@ -89,9 +88,6 @@ func (l layout) start(t *testing.T) *mixture {
 		e := peer.Existing{Software: x.software, ID: id, Home: filepath.Join(home, strconv.Itoa(id)), Place: peer.Place{Host: "127.0.0.1"}}
 		if l.places != nil {
 			e.Place = l.places[i]
-		}
-		if x.binary != "" {
-			e.Command = []string{x.binary, "server-start", filepath.Join(e.Home, "server.properties")}
 		}
 		var listeners, advertised []string
 		listen := func(name string, port int) string {

@@ -142,12 +142,8 @@ func (c *cluster) keepWriting(name string, acks int16) (stop func()) {
 // refuse connections. A new controller should wait for their heartbeats.
 func TestUnreachableBrokers(t *testing.T) {
 	t.Parallel()
-	released, err := peer.Released(peer.BeforeFailureDetection)
-	if err != nil {
-		t.Fatal(err)
-	}
 	l := layout{members: append(ourMembers(2, broker), ourMembers(3, controller)...), properties: endlessSessions}
-	l.members[1].binary = released
+	l.members[1].properties = []string{"highwater.failure.detection.enable=false"}
 	l.advertise = func(_ int, listener, addr string) string {
 		if listener == "PLAINTEXT" {
 			return unusedAddr(t)
@@ -155,8 +151,8 @@ func TestUnreachableBrokers(t *testing.T) {
 		return addr
 	}
 	m := l.startServing(t)
-	m.assign("current", 1, 1)
-	m.assign("released", 1, 2)
+	m.assign("detecting", 1, 1)
+	m.assign("plain", 1, 2)
 	f := func(how string, end func(peer.Node) error) {
 		old := m.active()
 		m.must(end(old))
@@ -172,6 +168,6 @@ func TestUnreachableBrokers(t *testing.T) {
 	f("frozen", func(n peer.Node) error { m.Freeze(n); return nil })
 	f("stopped", peer.Node.Stop)
 	f("killed", peer.Node.Kill)
-	m.expectFirstLeader([]int32{1}, "current")
-	m.expectFirstLeader([]int32{2}, "released")
+	m.expectFirstLeader([]int32{1}, "detecting")
+	m.expectFirstLeader([]int32{2}, "plain")
 }

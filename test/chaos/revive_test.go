@@ -27,14 +27,7 @@ func TestRevive(t *testing.T) {
 // TestMixedRevive does the same under controllers that know nothing of it.
 func TestMixedRevive(t *testing.T) {
 	onlyNightly(t)
-	t.Run("kafka", func(t *testing.T) { revive(t, member{software: peer.Kafka, roles: both}) })
-	t.Run(peer.BeforeFailureDetection, func(t *testing.T) {
-		binary, err := peer.Released(peer.BeforeFailureDetection)
-		if err != nil {
-			t.Fatal(err)
-		}
-		revive(t, member{software: peer.Highwater, roles: both, binary: binary})
-	})
+	revive(t, member{software: peer.Kafka, roles: both})
 }
 
 // revive runs node 1 as given, and fails a directory of broker 2.
@@ -77,7 +70,7 @@ func revive(t *testing.T, first member) {
 		})
 		l.progress("without the directory")
 	}
-	if first.software == peer.Kafka || first.binary != "" {
+	if first.software == peer.Kafka {
 		m.expectTool("revive-dir --broker 1 --dir "+m.Nodes[0].Data(), 1, "runs Apache Kafka")
 	}
 	m.expectTool("revive-dir --broker 9 --dir "+dir, 2, "no running broker 9")

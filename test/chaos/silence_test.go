@@ -86,29 +86,18 @@ func TestFrozenIdleNode(t *testing.T) {
 // timeout applies. When its process ends, it should lose its leaders without that timeout.
 func TestFrozenBrokerKeepsTimeouts(t *testing.T) {
 	t.Parallel()
-	released, err := peer.Released(peer.BeforeFailureDetection)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := func(name, binary string, properties ...string) {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			l := brokersAndController()
-			l.members[0].binary, l.members[0].properties = binary, properties
-			m := l.startServing(t)
-			m.assign("led", 2, 1, 2, 3)
-			m.assign("followed", 2, 2, 1, 3)
-			m.Freeze(m.Nodes[0])
-			pause(3 * silence)
-			m.expectFirstLeader([]int32{1, 2, 3}, "led", "followed")
-			m.must(m.Nodes[0].Kill())
-			m.awaitISR("led", 2, 3)
-			m.awaitWrite("led")
-			m.awaitWrite("followed")
-		})
-	}
-	f("released", released)
-	f("detection off", "", "highwater.failure.detection.enable=false")
+	l := brokersAndController()
+	l.members[0].properties = []string{"highwater.failure.detection.enable=false"}
+	m := l.startServing(t)
+	m.assign("led", 2, 1, 2, 3)
+	m.assign("followed", 2, 2, 1, 3)
+	m.Freeze(m.Nodes[0])
+	pause(3 * silence)
+	m.expectFirstLeader([]int32{1, 2, 3}, "led", "followed")
+	m.must(m.Nodes[0].Kill())
+	m.awaitISR("led", 2, 3)
+	m.awaitWrite("led")
+	m.awaitWrite("followed")
 }
 
 // TestControllerLost freezes the only controller, and later kills it. Writes should go on, and the

@@ -64,7 +64,7 @@ func TestUndelete(t *testing.T) {
 	u.await(3)
 	u.delete("stays-deleted")
 	if *mixtures {
-		released, err := peer.Released(peer.BeforeSegmentLists)
+		released, err := peer.Released(peer.LastRelease)
 		u.must(err)
 		u.serveWith(peer.Highwater, released)
 		u.serveWith(peer.Kafka, "")

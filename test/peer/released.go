@@ -13,12 +13,6 @@ import (
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
 const LastRelease = "ce789e0d"
 
-// BeforeSegmentLists is the last release that keeps neither lists of segments nor deleted topics.
-const BeforeSegmentLists = "0c244578"
-
-// BeforeFailureDetection is the last release that neither detects failures nor revives disks.
-const BeforeFailureDetection = "e2cecd2b"
-
 // releaseBuild keeps parallel tests from compiling the same release side by side.
 var releaseBuild sync.Mutex
 

@@ -4,12 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
-	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -53,11 +49,6 @@ func TestReleases(t *testing.T) {
 			n.tool(t, "new\n", "console-producer --topic cut")
 			if end := n.tool(t, "", "get-offsets --topic cut"); end != "cut:0:4001\n" {
 				t.Errorf("after another record: %s", end)
-			}
-			for line := range strings.Lines(string(fixture.Read(t, "data/"+name+".surface.gz"))) {
-				if !n.offers(t, strings.Fields(line)) {
-					t.Errorf("missing: %s", line)
-				}
 			}
 		})
 	}
@@ -206,71 +197,6 @@ func sameLines(t *testing.T, want, got string) {
 			t.Errorf("%+d %s", n, line)
 		}
 	}
-}
-
-// offers reports whether this version has what a line of a release's list names.
-func (n *node) offers(t *testing.T, line []string) bool {
-	t.Helper()
-	word := func(text, w string) bool {
-		return regexp.MustCompile(`(^|[^\w.-])` + regexp.QuoteMeta(w) + `($|[^\w-])`).MatchString(text)
-	}
-	switch line[0] {
-	case "tool":
-		return word(n.help("help"), line[1])
-	case "command":
-		return word(n.help(line[1], "--help"), line[2])
-	case "option":
-		if line[1] == "e2e-latency" { // like Kafka's, it takes --help for the old, positional form
-			return word(n.help(line[1]), line[2])
-		}
-		last := len(line) - 1 // a command may stand between the tool and its option
-		return word(n.help(append(slices.Clone(line[1:last]), "--help")...), line[last])
-	case "key":
-		return strings.Contains(string(fixture.Read(t, "../docs/reference/config.md")), "| `"+line[1]+"` |")
-	case "route":
-		return n.get(t, line[1]) != ""
-	case "metric":
-		route := map[string]string{"default": "/metrics", "confluent": "/metrics?profile=confluent"}[line[1]]
-		// The metrics of a group's lag only appear when its coordinators have loaded.
-		wait.Until(t, route+" has "+line[2], func() bool {
-			found := strings.Contains(n.get(t, route), "# TYPE "+line[2]+" ")
-			if !found {
-				delete(n.answers, route)
-			}
-			return found
-		})
-		return true
-	}
-	return false
-}
-
-func (n *node) help(args ...string) string {
-	key := strings.Join(args, " ")
-	if n.answers[key] == "" {
-		out, _ := peer.Tool(peer.Highwater, args[0], args[1:]...).CombinedOutput() // like Kafka's, some tools exit with 1 after their help
-		n.answers[key] = string(out)
-	}
-	return n.answers[key]
-}
-
-// get returns the status and the body of a route, or "" if there is no such route.
-func (n *node) get(t *testing.T, route string) string {
-	t.Helper()
-	if n.answers[route] == "" {
-		resp, err := http.Get(n.http + route)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if resp.StatusCode != http.StatusNotFound {
-			n.answers[route] = resp.Status + "\n" + string(body)
-		}
-	}
-	return n.answers[route]
 }
 
 func TestMain(m *testing.M) {

@@ -30,7 +30,7 @@ const onSite = new Set(pagesBelow(opening));
 
 export const isOnSite = (page: string) => onSite.has(page);
 
-/** Returns the pages for contributors, and those that only point to a moved page. */
+/** Returns the pages for contributors. */
 export function otherPages() {
   return readdirSync(docs, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".md") && !isOnSite(file));
 }

@@ -19,16 +19,14 @@ type page struct {
 const repository = "https://github.com/highwater/highwater/blob/main/"
 
 var (
-	link    = regexp.MustCompile(`\]\(([^):\s]+)\)`)
-	pointer = regexp.MustCompile(`\nThis page has moved to \[(\S+)\]`)
+	link = regexp.MustCompile(`\]\(([^):\s]+)\)`)
 	// notInAnchor matches what GitHub leaves out of a heading's anchor.
 	notInAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// allPages leaves the pointers out.
 func allPages() (all []page) {
 	_ = fs.WalkDir(embedded.Pages, ".", func(file string, _ fs.DirEntry, _ error) error { // embedded files can be read
-		if p, exists := read(file); exists && !pointer.MatchString(p.text) {
+		if p, exists := read(file); exists {
 			all = append(all, p)
 		}
 		return nil
@@ -41,17 +39,14 @@ func read(file string) (_ page, exists bool) {
 	return page{file, string(text)}, err == nil
 }
 
-// find returns the page with a name, or with a path or URL from a message or an alert of any
-// release. The name may end with an anchor.
+// find returns the page with a name, or with a path or URL from a message or an alert. The name may
+// end with an anchor.
 func find(name string) (_ page, anchor string, exists bool) {
 	name, anchor, _ = strings.Cut(strings.TrimPrefix(strings.TrimPrefix(name, repository), "docs/"), "#")
 	name = strings.TrimSuffix(strings.TrimRight(name, "./"), ".md")
 	p, exists := read(name + ".md")
 	if !exists {
 		p, exists = read(path.Join(name, "README.md"))
-	}
-	if moved := pointer.FindStringSubmatch(p.text); moved != nil {
-		p, exists = read(moved[1])
 	}
 	return p, anchor, exists
 }
