@@ -76,7 +76,6 @@ func TestUpgradeGuide(t *testing.T) {
 	s.standInForApt(released)
 	s.Start()
 	s.createOrders()
-	s.sh.Prelude = Block(t, path, "CONNECT=")
 	s.sh.Must(t, "mkdir -p new/usr/bin && cp -P highwater new/usr/bin && cp -P highwater highwater.deb")
 	anyNode := Vary(`\b[123]\b`) // the order depends on the active controller
 
