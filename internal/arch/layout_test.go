@@ -30,7 +30,7 @@ var subjects = map[string]string{
 }
 
 // base lists the folders that count as one subject, below all others.
-const base = "invariant duration kafka kerr codec config vfs schema record metadata quota java"
+const base = "invariant duration backoff kafka kerr codec config vfs schema record metadata quota java"
 
 // subjectOf returns the subject of a package below the module's root, or "" if it has none.
 func subjectOf(pkg string) string {

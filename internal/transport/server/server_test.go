@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"golang.org/x/time/rate"
 
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -211,6 +212,7 @@ func TestEcho(t *testing.T) {
 
 func TestRefused(t *testing.T) {
 	w := start(t, Config{MaxRequestBytes: 1000}, nil)
+	w.loud.lines.SetLimit(rate.Inf)
 	f := func(why string, frames ...[]byte) {
 		t.Helper()
 		c := w.dial()
@@ -221,9 +223,6 @@ func TestRefused(t *testing.T) {
 		if !strings.Contains(w.log.String(), why) {
 			t.Errorf("no line with %q in the log:\n%s", why, w.log)
 		}
-		w.loud.mu.Lock()
-		w.loud.second = 0
-		w.loud.mu.Unlock()
 	}
 	f("invalid receive (size = -1)", []byte{0xff, 0xff, 0xff, 0xff})
 	f("invalid receive (size = 1001 larger than 1000)", []byte{0, 0, 3, 0xe9})
