@@ -46,7 +46,7 @@ func (b ClientSource) Gap() string {
 }
 
 var (
-	errNoClients = errors.New("it runs Kafka, or a release of Highwater that doesn't count its clients")
+	errNoClients = errors.New("it runs Kafka")
 	errFenced    = errors.New("it is down or fenced")
 )
 

@@ -40,7 +40,7 @@ type Report struct {
 	Events []Event `json:"events,omitempty"`
 }
 
-var errUnsupported = errors.New("it runs Kafka, or a release of Highwater without a timeline")
+var errUnsupported = errors.New("it runs Kafka")
 
 // ReportsOf returns the reports in a node's response, its own first. After a failure, there is one
 // report with the error.

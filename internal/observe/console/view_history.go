@@ -169,7 +169,7 @@ func (k *connection) askHistory(link *kgo.Broker, q history.Query) (r *history.R
 	case resp.ErrorCode != 0:
 		return nil, codeError(resp.ErrorCode, resp.ErrorMessage)
 	case !extension.History.GetJSON(&resp.UnknownTags, &r):
-		return nil, errors.New("it runs Kafka, or a release of Highwater without a history")
+		return nil, errors.New("it runs Kafka")
 	case r == nil:
 		return nil, errors.New("it serves no console, and so keeps none")
 	}

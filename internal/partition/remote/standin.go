@@ -2,7 +2,7 @@ package remote
 
 // A stand-in is an uploaded segment without records. It has transaction markers, and then empty
 // batches like those that compaction leaves. So every reader of segments passes its offsets, also
-// Kafka and older releases, and the catalogue needs no new kind of entry.
+// Kafka, and the catalogue needs no new kind of entry.
 
 import (
 	"bytes"
