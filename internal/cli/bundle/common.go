@@ -24,7 +24,9 @@ var vocabulary = sync.OnceValue(func() string {
 })
 
 // oneWord matches a word or a name such as kafka1, or a short number.
-var oneWord = regexp.MustCompile(`^(([A-Z]?[a-z]{1,15}|[A-Z]{1,16})\d{0,2}|\d{1,5})$`)
+var oneWord = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(([A-Z]?[a-z]{1,15}|[A-Z]{1,16})\d{0,2}|\d{1,5})$`)
+})
 
 func inVocabulary(word string) bool {
 	return hide(vocabulary(), strings.ToLower(word)) != vocabulary()
@@ -35,7 +37,7 @@ func inVocabulary(word string) bool {
 func wordLike(secret string) bool {
 	words := strings.FieldsFunc(secret, func(r rune) bool { return strings.ContainsRune(" ./:_-", r) })
 	return len(words) <= 4 && !slices.ContainsFunc(words, func(w string) bool {
-		return !oneWord.MatchString(w) || len(words) > 1 && w[0] > '9' && !inVocabulary(w)
+		return !oneWord().MatchString(w) || len(words) > 1 && w[0] > '9' && !inVocabulary(w)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/highwater/highwater/internal/config"
 )
@@ -103,7 +104,7 @@ func (s *scrubber) learn(key, value string) {
 		}
 	default:
 		for _, m := range jaasOption.FindAllStringSubmatch(value, -1) {
-			if secretName.MatchString(m[1]) {
+			if secretName().MatchString(m[1]) {
 				s.add(m[2] + m[3] + m[4])
 				s.add(strings.NewReplacer(`\\`, `\`, `\"`, `"`).Replace(m[2]))
 			}
@@ -133,26 +134,33 @@ func (s *scrubber) add(secret string) {
 const secretNames = `(?:pass(?:word|wd|phrase)|secret|token|credentials?|hmac|salt|authorization|http\.users|otlp\.headers|` +
 	`(?:secret|api|access|private|stored|server|keystore)[._-]?key|\buser_[\w.@-]+)`
 
-var secretName = regexp.MustCompile(`(?i)` + secretNames + `$`)
+var secretName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)` + secretNames + `$`)
+})
 
-// shapes are applied to each line that contains one of their hints. That is much faster than the
-// patterns alone. The first group of a pattern stays, and so does the second.
-var shapes = []struct {
+// A shape is applied to each line that contains one of its hints. That is much faster than the
+// pattern alone. The first group of a pattern stays, and so does the second.
+type shape struct {
 	hints   []string // in lower case
 	pattern *regexp.Regexp
-}{
-	{[]string{"jaas.config"}, regexp.MustCompile(`(?i)(jaas\.config\\?"?\s*[=:]\s*)[^\s]*LoginModule.*`)},
-	{[]string{"bearer", "basic"}, regexp.MustCompile(`(?i)(\b(?:bearer|basic)(?: |%20))[\w.~+/=-]{8,}`)},
-	{
-		[]string{"pass", "secret", "token", "credential", "hmac", "salt", "authorization", "key", "user", "headers"},
-		// The value is in escaped quotes, in quotes, in brackets, or ends at a blank.
-		regexp.MustCompile(`(?i)(` + secretNames + `(?:\s*=|\\?"\s*:)\s*)(?:\\".*?\\"|"(?:\\.|[^"\\])*"|'[^']*'|\[[^\]]*\]|\S+)`),
-	},
-	{[]string{"://"}, regexp.MustCompile(`(://)[^\s"]*(@)`)},
-	{[]string{"://"}, regexp.MustCompile(`(://[^\s"?]*\?)[^\s"]+`)},
-	{[]string{"eyj"}, regexp.MustCompile(`\beyJ[\w-]+\.[\w-]+\.[\w-]*`)}, // a JSON web token
-	{[]string{"private key"}, regexp.MustCompile(`(PRIVATE KEY-----).+`)},
 }
+
+// shapes are compiled at their first use, so that the start of a node doesn't pay for them.
+var shapes = sync.OnceValue(func() []shape {
+	return []shape{
+		{[]string{"jaas.config"}, regexp.MustCompile(`(?i)(jaas\.config\\?"?\s*[=:]\s*)[^\s]*LoginModule.*`)},
+		{[]string{"bearer", "basic"}, regexp.MustCompile(`(?i)(\b(?:bearer|basic)(?: |%20))[\w.~+/=-]{8,}`)},
+		{
+			[]string{"pass", "secret", "token", "credential", "hmac", "salt", "authorization", "key", "user", "headers"},
+			// The value is in escaped quotes, in quotes, in brackets, or ends at a blank.
+			regexp.MustCompile(`(?i)(` + secretNames + `(?:\s*=|\\?"\s*:)\s*)(?:\\".*?\\"|"(?:\\.|[^"\\])*"|'[^']*'|\[[^\]]*\]|\S+)`),
+		},
+		{[]string{"://"}, regexp.MustCompile(`(://)[^\s"]*(@)`)},
+		{[]string{"://"}, regexp.MustCompile(`(://[^\s"?]*\?)[^\s"]+`)},
+		{[]string{"eyj"}, regexp.MustCompile(`\beyJ[\w-]+\.[\w-]+\.[\w-]*`)}, // a JSON web token
+		{[]string{"private key"}, regexp.MustCompile(`(PRIVATE KEY-----).+`)},
+	}
+})
 
 // base64Line matches a line of a key in PEM. All but the last one have 64 characters.
 var base64Line = regexp.MustCompile(`^\s*[A-Za-z0-9+/]+=*\\?\s*$`)
@@ -170,7 +178,7 @@ func (s *scrubber) scrub(text string) string {
 		for _, secret := range s.secrets {
 			line = hide(line, secret)
 		}
-		for _, shape := range shapes {
+		for _, shape := range shapes() {
 			if slices.ContainsFunc(shape.hints, func(hint string) bool { return strings.Contains(lower, hint) }) {
 				line = shape.pattern.ReplaceAllString(line, "${1}"+config.Hidden+"${2}")
 			}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -537,12 +538,14 @@ func dateTime(s string) (time.Time, error) {
 	return t, nil
 }
 
-var isoDuration = regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$`)
+var isoDuration = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?\d+)D)?(T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$`)
+})
 
 // javaDuration parses a duration like Java's Duration.parse: P1DT2H30M.
 func javaDuration(s string) (time.Duration, error) {
 	bad := &client.JavaError{Class: "java.time.format.DateTimeParseException", Text: "Text cannot be parsed to a Duration"}
-	m := isoDuration.FindStringSubmatch(s)
+	m := isoDuration().FindStringSubmatch(s)
 	if m == nil || strings.EqualFold(m[3], "T") || m[2] == "" && m[3] == "" {
 		return 0, bad
 	}

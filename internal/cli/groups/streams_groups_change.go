@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
@@ -130,11 +131,13 @@ func (g *streamsGroups) newInputOffsets(id string) (map[kafka.TopicPartition]int
 }
 
 // internalSuffix matches the ends of the names that Kafka Streams gives to its own topics.
-var internalSuffix = regexp.MustCompile(`(-(changelog|repartition|subscription-(registration|response)-topic)|.-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-\d+-topic)$`)
+var internalSuffix = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(-(changelog|repartition|subscription-(registration|response)-topic)|.-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-\d+-topic)$`)
+})
 
 // looksInternal reports whether Kafka Streams could have given this name to an application's topic.
 func looksInternal(application, topic string) bool {
-	return strings.HasPrefix(topic, application+"-") && internalSuffix.MatchString(topic)
+	return strings.HasPrefix(topic, application+"-") && internalSuffix().MatchString(topic)
 }
 
 // internalTopics returns the topics that belong only to a group. A store may use another topic as

@@ -87,12 +87,14 @@ var components = [numComponents]struct {
 // group others map to none.
 var controls = func() map[string][]Component {
 	out := map[string][]Component{"kafka": nil, "org.apache.kafka": nil, "highwater": nil}
+	var prefixes [numComponents][]string
 	for c, row := range components {
 		out[row.name] = append(out[row.name], Component(c))
+		prefixes[c] = strings.Fields(row.kafka)
 	}
 	for name := range strings.FieldsSeq(kafkaLoggerNames) {
-		for c, row := range components {
-			if slices.ContainsFunc(strings.Fields(row.kafka), func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		for c := range components {
+			if slices.ContainsFunc(prefixes[c], func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 				out[name] = append(out[name], Component(c))
 			}
 		}
