@@ -219,7 +219,7 @@ var packages = []row{
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, "internal/testkit/must"},
 	{"internal/vfs/awsconf/awstest", tool, ""},
-	{"internal/vfs/objstore/objstoretest", tool, "internal/vfs/objstore"},
+	{"internal/vfs/objstore/objstoretest", tool, "internal/vfs/objstore internal/vfs/awsconf/awstest"},
 	{"internal/partition/tiered/tieredtest", tool, "internal/partition/tiered internal/vfs/objstore"},
 	{"internal/transport/znode/znodetest", tool, "internal/transport/znode internal/testkit/fixture"},
 	{"internal/record/recordtest", tool, "internal/record"},

@@ -29,7 +29,7 @@ var (
 
 	readProperties = []string{"java.security.auth.login.config", "java.security.krb5.conf", "java.security.krb5.realm", "java.security.krb5.kdc",
 		"javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword", "javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword",
-		"org.apache.kafka.sasl.oauthbearer.allowed.urls"}
+		"org.apache.kafka.sasl.oauthbearer.allowed.urls", "user.home"}
 
 	noJVM     = loss{lost: "there is no Java virtual machine"}
 	noStrimzi = loss{"Strimzi's checks of tokens don't apply", "To verify tokens, " + VerifyTokens}
@@ -57,6 +57,8 @@ var (
 		{"-Dcom.sun.net.ssl.checkRevocation -Dcom.sun.security.enableCRLDP", loss{"revoked certificates are accepted", "Deny their principals with ACLs, or replace the authority." + stayOnKafka}},
 		{"-Djava.security.properties -Djava.security.manager -Djava.security.policy -Djdk.tls. -Djdk.certpath. -Dcom.redhat.fips -Dorg.bouncycastle.", noJavaSecurity},
 		{"-Dhttp.proxyHost -Dhttps.proxyHost", loss{"requests to the identity provider don't use this proxy", "Set HTTPS_PROXY or HTTP_PROXY."}},
+		{"-Daws.useFips -Daws.useDualstack", loss{"requests go to AWS's plain endpoints", "Name the endpoints in AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL_STS."}},
+		{"-Daws.", loss{lost: "AWS's Java client doesn't run here"}},
 		{"-Doauth.", noStrimzi},
 		{"-Dlog4j -Dkafka.logs.dir", loss{lost: "log4j's files, levels and appenders don't apply; the log goes to standard output and to highwater.server.log.file"}},
 		{"-Xm -XX:MaxRAM", loss{lost: "there is no Java heap, and this doesn't limit the node's memory"}},
@@ -64,6 +66,25 @@ var (
 		{"-", noJVM},
 	}
 )
+
+// JavaOption returns the value of -Dname=value in the variables that Kafka's scripts pass to Java.
+func JavaOption(getenv func(string) string, name string) string {
+	var options []string
+	for _, variable := range readVariables {
+		options = append(options, getenv(variable))
+	}
+	return optionIn(strings.Join(options, " "), name)
+}
+
+// optionIn returns the last value of a system property.
+func optionIn(options, name string) (value string) {
+	for option := range strings.FieldsSeq(options) {
+		if v, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-D"+name+"="); ok {
+			value = strings.Trim(v, `"'`)
+		}
+	}
+	return value
+}
 
 // VariableNames returns the variables that VariablesWithoutEffect looks at.
 func VariableNames() []string {
@@ -87,7 +108,7 @@ func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Varia
 			option, value, _ := strings.Cut(strings.Trim(word, `"'`), "=")
 			l := optionLoss(option)
 			property, _ := strings.CutPrefix(option, "-D")
-			switch read := slices.Contains(readProperties, property) || b.Migrates() && strings.HasPrefix(property, "zookeeper."); {
+			switch read := slices.Contains(readProperties, property) || isAWSProperty(property) || (b.Migrates() && strings.HasPrefix(property, "zookeeper.")); {
 			case read && slices.Contains(readVariables, name), l.lost == "", l == noStrimzi && b.usesStrimziOAuth():
 				continue
 			case ofAgent(name, word, getenv), option == preferIPv4:

@@ -28,7 +28,7 @@ func newStoreOptions(c *command) storeOptions {
 		cluster:      c.Value("cluster-id", "id", "The cluster that is backed up. Needed only if the store has several."),
 		parallelism:  c.Value("parallelism", "number", "How many requests with records go to the store or to the brokers at a time. Each takes up to 16 MB of memory.").Default("8"),
 		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's."),
-		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION or AWS_DEFAULT_REGION."),
+		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION, AWS_DEFAULT_REGION or the profile's."),
 		pathStyle:    c.Value("s3-path-style", "true|false", "Name the bucket in the path instead of the host name. The default is what the server takes."),
 		caFile:       c.Value("s3-ca-file", "file", "More authorities to trust, in PEM format. The default is AWS_CA_BUNDLE."),
 		storageClass: c.Value("s3-storage-class", "class", "The class of new objects, such as STANDARD_IA."),

@@ -106,6 +106,7 @@ const providerPackage = "software.amazon.awssdk.auth.credentials."
 
 var providers = map[string][]awsconf.Source{
 	providerPackage + "DefaultCredentialsProvider":              awsconf.DefaultSources,
+	providerPackage + "SystemPropertyCredentialsProvider":       {awsconf.JavaOptions},
 	providerPackage + "EnvironmentVariableCredentialsProvider":  {awsconf.Environment},
 	providerPackage + "WebIdentityTokenFileCredentialsProvider": {awsconf.WebIdentity},
 	providerPackage + "ProfileCredentialsProvider":              {awsconf.Profile},

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"testing"
+
+	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
 )
 
 func TestJavaTrustStore(t *testing.T) {
@@ -27,5 +29,15 @@ func TestJavaTrustStore(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 		store.Close()
+	}
+}
+
+func TestProviderClassChoosesItsSource(t *testing.T) {
+	awstest.New(t).Set("ACCESS_KEY_ID=variable SECRET_ACCESS_KEY=s -Daws.accessKeyId=option -Daws.secretAccessKey=s")
+	for class, want := range map[string]string{"Default": "option", "SystemProperty": "option", "EnvironmentVariable": "variable", "InstanceProfile": "instance"} {
+		k := &keys{values: map[string]string{"storage.aws.credentials.provider.class": providerPackage + class + "CredentialsProvider"}}
+		if key, err := k.credentials("test").Load(t.Context(), nil); err != nil || key.ID != want {
+			t.Errorf("%s: got %q, %v", class, key.ID, err)
+		}
 	}
 }

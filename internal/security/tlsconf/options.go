@@ -7,19 +7,12 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // JavaOption returns the value of -Dname=value in the variables that Kafka's scripts pass to Java.
-func JavaOption(name string) (value string) {
-	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"} {
-		for option := range strings.FieldsSeq(os.Getenv(variable)) {
-			if v, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-D"+name+"="); ok {
-				value = strings.Trim(v, `"'`)
-			}
-		}
-	}
-	return value
-}
+func JavaOption(name string) string { return config.JavaOption(os.Getenv, name) }
 
 // LoadJava returns the settings of a tool that has no properties, but only the javax.net.ssl
 // options. Its messages name those options.

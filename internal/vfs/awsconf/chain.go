@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ type Source string
 
 // The sources.
 const (
+	JavaOptions Source = "Java options"
 	Environment Source = "environment"
 	WebIdentity Source = "web identity"
 	Profile     Source = "profile"
@@ -26,7 +26,7 @@ const (
 )
 
 // DefaultSources has all sources, in the order of AWS's Java client.
-var DefaultSources = []Source{Environment, WebIdentity, Profile, Container, Instance}
+var DefaultSources = []Source{JavaOptions, Environment, WebIdentity, Profile, Container, Instance}
 
 // Chain takes credentials from the first source that is configured, and then stays with that
 // source. Its methods must not be called concurrently.
@@ -48,7 +48,15 @@ type Key struct {
 	Origin     string // where it came from, for people
 	RenewAt    time.Time
 	Expires    time.Time // not before RenewAt
+
+	// Lasting is set for the instance's key. If its renewal fails with ErrOutage, it may be used
+	// until the server refuses it. It lasts hours longer than Expires says, and AWS extends it
+	// during an outage of the metadata service.
+	Lasting bool
 }
+
+// ErrOutage is in the error of a Load for which the instance's metadata service gave no key.
+var ErrOutage = errors.New("ask the metadata service")
 
 // Lease returns the key with its times, counted from now.
 func (k Key) Lease(renewal, expiry time.Duration) Key {
@@ -72,8 +80,6 @@ func (k Key) until(expires time.Time) Key {
 type Identity struct {
 	Source Source
 	Origin string
-	// IsNew is true if releases up to 0.5.0 may have signed as somebody else, or asked another STS.
-	IsNew bool
 
 	fetch func(context.Context, *x509.CertPool) (Key, error)
 }
@@ -83,6 +89,9 @@ var errAbsent = errors.New("not configured")
 
 // Choose returns the identity that Load would use. It only reads variables and files.
 func (c *Chain) Choose() (Identity, error) {
+	if err := checkOptions(); err != nil {
+		return Identity{}, fmt.Errorf("no AWS credentials: %w", err)
+	}
 	sources := c.sources
 	if c.chosen != "" {
 		sources = []Source{c.chosen}
@@ -98,8 +107,8 @@ func (c *Chain) Choose() (Identity, error) {
 		if err != nil {
 			return id, fmt.Errorf("no AWS credentials: %w", err)
 		}
-		if variable, _ := namedProfile(); variable != "" && source != Profile && c.precedesProfile(source) {
-			id.Origin += ", not from " + variable + ", which comes later in the order"
+		if _, from := namedProfile(); from != "" && source != Profile && c.precedesProfile(source) {
+			id.Origin += ", not from " + from + ", which comes later in the order"
 		}
 		return id, nil
 	}
@@ -151,6 +160,8 @@ func (id Identity) load(ctx context.Context, roots *x509.CertPool) (Key, error) 
 
 func (c *Chain) identity(source Source) (Identity, error) {
 	switch source {
+	case JavaOptions:
+		return fromJavaOptions()
 	case Environment:
 		return fromEnvironment()
 	case WebIdentity:
@@ -163,21 +174,30 @@ func (c *Chain) identity(source Source) (Identity, error) {
 	return fromInstance()
 }
 
+func fromJavaOptions() (Identity, error) {
+	const id, secret = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
+	return fromPair(optionName(id), optionName(secret), Key{ID: option(id), Secret: option(secret), Token: option("AWS_SESSION_TOKEN")})
+}
+
 func fromEnvironment() (Identity, error) {
-	key := Key{
+	return fromPair("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", Key{
 		ID:     cmp.Or(variable("AWS_ACCESS_KEY_ID"), variable("AWS_ACCESS_KEY")),
 		Secret: cmp.Or(variable("AWS_SECRET_ACCESS_KEY"), variable("AWS_SECRET_KEY")),
 		Token:  variable("AWS_SESSION_TOKEN"),
-	}
+	})
+}
+
+func fromPair(idName, secretName string, key Key) (Identity, error) {
+	const half = "%s is set, but %s is not; set both or neither"
 	switch {
 	case key.ID == "" && key.Secret == "":
 		return Identity{}, errAbsent
 	case key.ID == "":
-		return Identity{}, errors.New("AWS_SECRET_ACCESS_KEY is set, but AWS_ACCESS_KEY_ID is not; set both or neither")
+		return Identity{}, fmt.Errorf(half, secretName, idName)
 	case key.Secret == "":
-		return Identity{}, errors.New("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not; set both or neither")
+		return Identity{}, fmt.Errorf(half, idName, secretName)
 	}
-	return fixed("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", key.Lease(math.MaxInt64, math.MaxInt64)), nil
+	return fixed(idName+" and "+secretName, key.Lease(math.MaxInt64, math.MaxInt64)), nil
 }
 
 func fixed(origin string, key Key) Identity {
@@ -186,31 +206,28 @@ func fixed(origin string, key Key) Identity {
 
 // fromWebIdentity accepts a token without a role, because MinIO needs none.
 func (c *Chain) fromWebIdentity() (Identity, error) {
-	file, r := variable("AWS_WEB_IDENTITY_TOKEN_FILE"), role{arn: variable("AWS_ROLE_ARN"), session: variable("AWS_ROLE_SESSION_NAME")}
-	profileVariable, _ := namedProfile()
+	file, fileFrom := setting("AWS_WEB_IDENTITY_TOKEN_FILE")
+	arn, arnFrom := setting("AWS_ROLE_ARN")
+	_, profileFrom := namedProfile()
 	switch {
-	case file == "" && r.arn != "" && profileVariable == "":
-		return Identity{}, errors.New("AWS_ROLE_ARN is set, but AWS_WEB_IDENTITY_TOKEN_FILE is not; set both or neither, or use a profile with role_arn")
+	case file == "" && arn != "" && profileFrom == "":
+		return Identity{}, fmt.Errorf("%s is set, but %s is not; set both or neither, or use a profile with role_arn", arnFrom, fileFrom)
 	case file == "":
 		return Identity{}, errAbsent
 	}
 	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod,
 	// unless it has a web identity too. A profile that can't be read may have a role.
-	if profileVariable != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
-		_, _, p, err := selected()
-		bothHaveRoles := r.arn != "" && p["web_identity_token_file"] != ""
-		if err != nil || p["role_arn"] != "" && !bothHaveRoles {
+	if profileFrom != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
+		p, err := loadProfile()
+		bothHaveRoles := arn != "" && p.WebIdentityTokenFile != ""
+		if err != nil || (p.RoleARN != "" && !bothHaveRoles) {
 			return Identity{}, errAbsent
 		}
 	}
-	r.region = cmp.Or(variable("AWS_REGION"), c.region)
-	id, err := r.withToken(file)
-	id.Origin = "the web identity in AWS_WEB_IDENTITY_TOKEN_FILE"
-	if r.arn != "" {
-		id.Origin = "the role " + r.arn + ", with " + id.Origin
+	id, err := role{arn: arn, session: value("AWS_ROLE_SESSION_NAME"), region: cmp.Or(value("AWS_REGION"), c.region)}.withToken(file)
+	id.Origin = "the web identity in " + fileFrom
+	if arn != "" {
+		id.Origin = "the role " + arn + ", with " + id.Origin
 	}
 	return id, err
 }
-
-// variable drops the line break that a Kubernetes secret or a file from Windows may have added.
-func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }

@@ -2,9 +2,12 @@ package awsconf
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/url"
 	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
 // Endpoint is the server of a service. The zero value stands for AWS's own.
@@ -15,28 +18,13 @@ type Endpoint struct {
 
 const ignoreVariable = "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
 
-// EndpointVariable returns the endpoint that a variable sets. service is its name in a profile,
-// such as "s3".
+// EndpointVariable returns the endpoint that a Java option or a variable sets. service is its name
+// in a profile, such as "s3".
 func EndpointVariable(service string) Endpoint {
-	if isTrue(variable(ignoreVariable)) {
-		return Endpoint{}
-	}
-	return endpointInVariable(service)
-}
-
-// IgnoredEndpoint returns the endpoint of a variable that AWS_IGNORE_CONFIGURED_ENDPOINT_URLS turns
-// off.
-func IgnoredEndpoint(service string) Endpoint {
-	if !isTrue(variable(ignoreVariable)) {
-		return Endpoint{}
-	}
-	return endpointInVariable(service)
-}
-
-func endpointInVariable(service string) Endpoint {
-	for _, name := range []string{"AWS_ENDPOINT_URL_" + strings.ToUpper(service), "AWS_ENDPOINT_URL"} {
-		if value := variable(name); value != "" {
-			return Endpoint{value, name}
+	own, all := "AWS_ENDPOINT_URL_"+strings.ToUpper(service), "AWS_ENDPOINT_URL"
+	for _, e := range []Endpoint{{option(own), optionName(own)}, {option(all), optionName(all)}, {variable(own), own}, {variable(all), all}} {
+		if e.URL != "" && !isTrue(variable(ignoreVariable)) {
+			return e
 		}
 	}
 	return Endpoint{}
@@ -48,20 +36,30 @@ func ProfileEndpoint(service string) (Endpoint, error) {
 	if isTrue(variable(ignoreVariable)) {
 		return Endpoint{}, nil
 	}
-	f, name, p, err := selected()
-	if err != nil {
+	p, err := loadProfile()
+	if err = cmp.Or(checkOptions(), err); err != nil {
 		return Endpoint{}, fmt.Errorf("find the endpoint of %s: %w", strings.ToUpper(service), err)
 	}
-	services := f.sections["services "+p["services"]]
-	if p["services"] != "" && services == nil {
-		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", name, p["services"])
+	if p.ServicesSectionName != "" && p.Services.ServiceValues == nil {
+		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", p.Profile, p.ServicesSectionName)
 	}
 	// Other providers of S3 often advise the second form, which comes from a plug-in of AWS's CLI.
-	text := cmp.Or(services[service+".endpoint_url"], p[service+".endpoint_url"], p["endpoint_url"])
-	if text == "" || isTrue(cmp.Or(variable(ignoreVariable), p["ignore_configured_endpoint_urls"])) {
+	written := p.keys(p.Profile)
+	text := cmp.Or(uncomment(p.Services.ServiceValues[service]["endpoint_url"]), written[service+".endpoint_url"], p.BaseEndpoint)
+	if text == "" || isTrue(cmp.Or(variable(ignoreVariable), written["ignore_configured_endpoint_urls"])) {
 		return Endpoint{}, nil
 	}
-	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", name)}, nil
+	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", p.Profile)}, nil
+}
+
+// S3Host returns AWS's server for a region. China and some other regions have domains of their own,
+// which S3 shares with STS. The library finds them by the beginning of the region's name.
+func S3Host(region string) string {
+	e, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(context.Background(), sts.EndpointParameters{Region: &region})
+	if rest, ok := strings.CutPrefix(e.URI.Host, "sts."); ok && err == nil {
+		return "s3." + rest
+	}
+	return "s3." + region + ".amazonaws.com"
 }
 
 // serviceEndpoint is for the services that give out credentials.
@@ -76,17 +74,7 @@ func serviceEndpoint(service string) (e Endpoint, err error) {
 	return e, err
 }
 
-// base returns the endpoint as AWS's library takes it.
-func (e Endpoint) base() *string {
-	if e.URL == "" {
-		return nil
-	}
-	return &e.URL
-}
-
 func isServer(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != "" && u.User == nil
 }
-
-func isTrue(text string) bool { return strings.EqualFold(text, "true") }

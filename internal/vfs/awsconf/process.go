@@ -33,7 +33,7 @@ func fromProcess(command string) (Identity, error) {
 	if err == nil && assignment.MatchString(words[0]) { // an error must not show its value
 		err = errors.New(processKey + " begins with a variable, but runs without a shell; put env before it")
 	}
-	return Identity{IsNew: true, fetch: func(ctx context.Context, _ *x509.CertPool) (Key, error) {
+	return Identity{fetch: func(ctx context.Context, _ *x509.CertPool) (Key, error) {
 		output, err := run(ctx, words)
 		if err != nil {
 			return Key{}, fmt.Errorf("run %s: %w", words[0], err)
@@ -111,7 +111,7 @@ func (l *limitedBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// parseOutput accepts a missing Version, as releases up to 0.5.0 did.
+// parseOutput accepts a missing Version, which scripts often forget.
 func parseOutput(output []byte) (Key, error) {
 	var answer struct {
 		Version                                                int

@@ -2,12 +2,19 @@ package awsconf
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
-	"strconv"
+	"strings"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awsconfig "github.com/aws/aws-sdk-go-v2/config"
+)
+
+const (
+	idKey     = "aws_access_key_id"
+	secretKey = "aws_secret_access_key"
 )
 
 // The files are read again after fileRenewal, because other programs replace the keys in them. A
@@ -17,19 +24,88 @@ const (
 	fileExpiry  = 10 * time.Second
 )
 
-// fromProfile passes over a default profile without credentials, which often has only a region.
-func (c *Chain) fromProfile() (Identity, error) {
-	f, name, p, err := selected()
-	if err != nil {
-		return Identity{}, err
+// namedProfile returns an empty from if nothing names a profile.
+func namedProfile() (name, from string) {
+	for _, variable := range []string{"AWS_PROFILE", "AWS_DEFAULT_PROFILE"} {
+		if name, from := setting(variable); name != "" {
+			return name, from
+		}
 	}
-	r := resolver{files: f, region: cmp.Or(variable("AWS_REGION"), p["region"], c.region)}
-	id, err := r.resolve([]string{name})
-	if errors.Is(err, errAbsent) && (name != "default" || f.missing != nil) {
-		return id, cmp.Or(f.missing, noCredentials(name))
+	return "default", ""
+}
+
+// profile is the one that applies. A default profile that nobody has named may be empty.
+type profile struct {
+	awsconfig.SharedConfig
+	*files
+}
+
+func loadProfile() (p profile, err error) {
+	name, from := namedProfile()
+	if p.files, err = checkFiles(); err != nil {
+		return p, err
 	}
-	id.IsNew = id.IsNew || f.unusual || name != cmp.Or(variable("AWS_PROFILE"), "default")
-	return id, err
+	p.SharedConfig, err = awsconfig.LoadSharedConfigProfile(context.Background(), name, func(o *awsconfig.LoadSharedConfigOptions) {
+		o.ConfigFiles, o.CredentialsFiles = p.config, p.credentials
+	})
+	p.Profile = name
+	written := p.keys(name)
+	noRole, _ := errors.AsType[awsconfig.CredentialRequiresARNError](err)
+	_, notFound := err.(awsconfig.SharedConfigProfileNotExistError) // unwrapped, so not of a source
+	switch {
+	case notFound && from != "":
+		return p, p.notFound(from, name)
+	case noRole.Profile == name && noRole.Type == "credential_source":
+		// The library refuses this, but it is how a named profile asks for the machine's role.
+		p.CredentialSource, p.Region, p.BaseEndpoint = written["credential_source"], written["region"], written["endpoint_url"]
+	case err != nil && !notFound:
+		return p, p.explain(name, err)
+	}
+	if err := p.checkProfile(&p.SharedConfig, false); err != nil || name != "default" || hasCredentials(&p.SharedConfig) {
+		return p, err
+	}
+	return p, p.checkDefault()
+}
+
+func hasCredentials(p *awsconfig.SharedConfig) bool {
+	return p.Credentials.HasKeys() || usesSSO(p) || p.RoleARN+p.CredentialSource+p.CredentialProcess+p.LoginSession != ""
+}
+
+func usesSSO(p *awsconfig.SharedConfig) bool {
+	return p.SSOSessionName+p.SSOStartURL+p.SSOAccountID+p.SSORoleName != ""
+}
+
+// explain adds the fix to the library's errors that users meet most.
+func (f *files) explain(name string, err error) error {
+	written := f.keys(name)
+	source, badSource := errors.AsType[awsconfig.SharedConfigAssumeRoleError](err)
+	noRole, lacksRole := errors.AsType[awsconfig.CredentialRequiresARNError](err)
+	switch text := err.Error(); {
+	case badSource && source.Err != nil:
+		return f.notFound("source_profile", source.Profile)
+	case badSource && f.keys(source.Profile)["source_profile"] != "":
+		return fmt.Errorf("source_profile leads back to the profile %q; name one with credentials of its own", source.Profile)
+	case badSource:
+		return noCredentials(source.Profile)
+	case lacksRole:
+		return fmt.Errorf("the profile %q has %s, but no role_arn; add that", noRole.Profile, noRole.Type)
+	case strings.Contains(text, "partial credentials"):
+		return f.halfKey(name)
+	case strings.Contains(text, "only one credential type"):
+		return fmt.Errorf("the profile %q in %s: %w; keep one", name, f.paths(), err)
+	case written["sso_session"] != "" && f.written["sso-session "+written["sso_session"]] == nil:
+		return fmt.Errorf("the profile %q names a session, but the config file has no [sso-session %s]", name, written["sso_session"])
+	}
+	return fmt.Errorf("%w: correct %s: %w", errFiles, f.paths(), err)
+}
+
+func (f *files) notFound(from, name string) error {
+	return fmt.Errorf("%s names the profile %q, which is not in %s; its heading is [profile %[2]s] in the config file, or [%[2]s] in the credentials file",
+		from, name, f.paths())
+}
+
+func (f *files) halfKey(name string) error {
+	return fmt.Errorf("the profile %q in %s, or its source, has only one of %s and %s; write both in one file", name, f.paths(), idKey, secretKey)
 }
 
 func noCredentials(name string) error {
@@ -37,124 +113,102 @@ func noCredentials(name string) error {
 		"or credential_source = Ec2InstanceMetadata or EcsContainer for the machine's role", name)
 }
 
-// resolver follows a profile to its credentials.
-type resolver struct {
-	*files
-	region string // of STS
-}
-
-// resolve returns the identity of the last profile in path. Each one before it has the next as its
-// source_profile. The rules are those of AWS's tools:
-//
-//  1. A profile with role_arn assumes that role. But a source profile with keys gives its keys.
-//  2. The role is assumed with a web identity, with the source profile, or with the credentials
-//     that the profile would have without the role.
-func (r resolver) resolve(path []string) (Identity, error) {
-	name := path[len(path)-1]
-	p := r.profile(name)
-	isSource := len(path) > 1
-	if p["role_arn"] == "" || isSource && p.hasKeys() {
-		for _, key := range []string{"source_profile", "web_identity_token_file"} {
-			if p[key] != "" && !p.hasKeys() {
-				return Identity{}, fmt.Errorf("the profile %q has %s, but no role_arn", name, key)
-			}
-		}
-		return r.own(name)
-	}
-	role, err := r.role(p)
-	if err != nil {
-		return Identity{}, fmt.Errorf("the profile %q %w", name, err)
-	}
-	var id, base Identity
-	if file := p["web_identity_token_file"]; file != "" {
-		id, err = role.withToken(file)
-		base.Origin = "the web identity in " + file
-	} else if base, err = r.base(path); err == nil {
-		id, err = role.with(base)
-	}
-	id.Origin, id.IsNew = fmt.Sprintf("the role %s of the profile %q, with %s", role.arn, name, base.Origin), true
-	return id, err
-}
-
-// role returns errors that continue a sentence about the profile.
-func (r resolver) role(p section) (role, error) {
-	seconds, err := strconv.ParseUint(cmp.Or(p["duration_seconds"], "0"), 10, 64)
+// fromProfile passes over a default profile without credentials, which often has only a region.
+func (c *Chain) fromProfile() (Identity, error) {
+	p, err := loadProfile()
 	switch {
-	case err != nil || seconds > math.MaxInt32:
-		return role{}, errors.New("has a duration_seconds that is no number of seconds")
-	case p["mfa_serial"] != "":
-		return role{}, errors.New("has mfa_serial, but Highwater can't ask for a code; use a role without MFA, or credential_process")
-	case p["source_profile"] != "" && p["credential_source"] != "":
-		return role{}, errors.New("has both source_profile and credential_source; keep one")
+	case err != nil:
+		return Identity{}, err
+	case hasCredentials(&p.SharedConfig):
+		return p.identity(&p.SharedConfig, cmp.Or(value("AWS_REGION"), p.Region, c.region))
+	case p.Profile != "default":
+		return Identity{}, cmp.Or(p.missing, noCredentials(p.Profile))
 	}
-	return role{arn: p["role_arn"], session: p["role_session_name"], externalID: p["external_id"], seconds: int32(seconds), region: r.region}, nil
+	return Identity{}, cmp.Or(p.missing, errAbsent)
 }
 
-// base returns the identity that assumes the role of the last profile in path.
-func (r resolver) base(path []string) (id Identity, err error) {
-	name := path[len(path)-1]
-	source := cmp.Or(r.profile(name)["source_profile"], name)
+// identity returns a profile's role, or else its own credentials. region is that of STS.
+func (f *files) identity(p *awsconfig.SharedConfig, region string) (id Identity, err error) {
+	if p.RoleARN == "" {
+		return f.own(p)
+	}
+	r := role{arn: p.RoleARN, session: p.RoleSessionName, externalID: p.ExternalID, duration: aws.ToDuration(p.RoleDurationSeconds), region: region}
+	var base Identity
 	switch {
-	case source == name:
-		if id, err = r.own(name); errors.Is(err, errAbsent) {
-			err = fmt.Errorf("the profile %q has role_arn, but no credentials to assume it with; add source_profile or credential_source", name)
-		}
-	case r.profile(source) == nil:
-		err = r.notFound(fmt.Sprintf("source_profile in the profile %q", name), source)
-	case slices.Contains(path, source) && !r.profile(source).hasKeys():
-		err = fmt.Errorf("source_profile in the profile %q leads back to %q", name, source)
+	case p.MFASerial != "":
+		err = fmt.Errorf("the profile %q has mfa_serial, but Highwater can't ask for a code; use a role without MFA, or credential_process", p.Profile)
+	case r.duration <= 0 && cmp.Or(f.keys(p.Profile)["duration_seconds"], "0") != "0":
+		err = fmt.Errorf("the profile %q has a duration_seconds that is no number of seconds", p.Profile)
+	case p.WebIdentityTokenFile != "":
+		id, err = r.withToken(p.WebIdentityTokenFile)
+		id.Origin = fmt.Sprintf("the role %s of the profile %q, with the web identity in %s", r.arn, p.Profile, p.WebIdentityTokenFile)
+		return id, err
+	case p.Source == nil:
+		base, err = f.own(p)
+	case p.Source.Credentials.HasKeys(): // as in AWS's tools, a source with keys doesn't assume its role
+		base, err = f.own(p.Source)
 	default:
-		if id, err = r.resolve(append(path, source)); errors.Is(err, errAbsent) {
-			err = noCredentials(source)
-		}
+		base, err = f.identity(p.Source, region)
 	}
+	if err == nil {
+		id, err = r.with(base)
+	}
+	id.Origin = fmt.Sprintf("the role %s of the profile %q, with %s", r.arn, p.Profile, base.Origin)
 	return id, err
 }
 
-// own returns the identity of a profile without its role, or errAbsent.
-func (r resolver) own(name string) (id Identity, err error) {
-	p, profile := r.profile(name), fmt.Sprintf("the profile %q", name)
-	switch {
-	case p[idKey] != "" && p[secretKey] != "":
-		key := Key{ID: p[idKey], Secret: p[secretKey], Token: cmp.Or(p[tokenKey], p["aws_security_token"])}
-		return fixed("the keys of "+profile, key.Lease(fileRenewal, fileExpiry)), nil
-	case p.hasKeys():
-		err = errors.New("it has only one of " + idKey + " and " + secretKey)
-	case p["credential_source"] != "":
-		id, err = fromNamedSource(p["credential_source"])
-	case p["sso_session"]+p["sso_start_url"]+p["sso_account_id"]+p["sso_role_name"] != "":
-		id, err = r.fromSSO(p)
-		id.Origin = "the SSO login of " + profile
-	case p[processKey] != "":
-		id, err = fromProcess(p[processKey])
-		id.Origin = processKey + " of " + profile
-	case p["login_session"] != "":
+// own returns the identity of a profile without its role.
+func (f *files) own(p *awsconfig.SharedConfig) (id Identity, err error) {
+	name := fmt.Sprintf("the profile %q", p.Profile)
+	switch c := p.Credentials; {
+	case c.HasKeys():
+		key := Key{ID: c.AccessKeyID, Secret: c.SecretAccessKey, Token: cmp.Or(c.SessionToken, f.keys(p.Profile)["aws_security_token"])}
+		id = fixed("the keys of "+name, key.Lease(fileRenewal, fileExpiry))
+	case p.CredentialSource != "":
+		id, err = fromNamedSource(p.CredentialSource)
+	case usesSSO(p):
+		id, err = fromSSO(p)
+		id.Origin = "the SSO login of " + name
+	case p.CredentialProcess != "":
+		id, err = fromProcess(p.CredentialProcess)
+		id.Origin = processKey + " of " + name
+	case p.LoginSession != "":
 		err = errors.New("login_session is not supported; use another profile, whose credential_process runs aws configure export-credentials")
 	default:
-		return id, errAbsent
+		err = errors.New("it has role_arn, but no credentials to assume it with; add source_profile or credential_source")
 	}
 	if err != nil {
-		return id, fmt.Errorf("%s: %w", profile, err)
+		return id, fmt.Errorf("%s: %w", name, err)
 	}
 	return id, nil
 }
 
-func fromNamedSource(name string) (Identity, error) {
-	source := map[string]func() (Identity, error){
-		"Environment": fromEnvironment, "EcsContainer": fromContainer, "Ec2InstanceMetadata": fromInstance,
-	}[name]
-	if source == nil {
-		return Identity{}, errors.New("credential_source must be Environment, EcsContainer or Ec2InstanceMetadata")
+func fromNamedSource(name string) (id Identity, err error) {
+	switch name {
+	case "Environment":
+		if id, err = fromJavaOptions(); errors.Is(err, errAbsent) {
+			id, err = fromEnvironment()
+		}
+	case "EcsContainer":
+		id, err = fromContainer()
+	case "Ec2InstanceMetadata":
+		id, err = fromInstance()
+	default:
+		err = errors.New("credential_source must be Environment, EcsContainer or Ec2InstanceMetadata")
 	}
-	id, err := source()
 	if errors.Is(err, errAbsent) { // not wrapped, because the profile has asked for it
 		return id, fmt.Errorf("credential_source is %s, which is %v", name, err)
 	}
 	return id, err
 }
 
-// Region returns the region of the profile, or "" if it has none.
-func Region() (string, error) {
-	_, _, p, err := selected()
-	return p["region"], err
+// Region returns the region of the variables or the profile, and its origin. It may be "".
+func Region() (region, from string, _ error) {
+	for _, variable := range []string{"AWS_REGION", "AWS_DEFAULT_REGION"} {
+		if region, from := setting(variable); region != "" {
+			return region, from, nil
+		}
+	}
+	p, err := loadProfile()
+	return p.Region, "the profile's region", err
 }

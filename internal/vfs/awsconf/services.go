@@ -17,15 +17,16 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awsconfig "github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/aws-sdk-go-v2/service/sso"
 	"github.com/aws/aws-sdk-go-v2/service/ssooidc"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
-	"github.com/aws/aws-sdk-go-v2/service/sts/types"
 )
 
 // requestTimeout and the values in retryer are guesses. Requests to S3 may be waiting.
@@ -57,7 +58,7 @@ func retrieve(ctx context.Context, p aws.CredentialsProvider) (Key, error) {
 // role says what to ask of STS. Each field but region may be empty.
 type role struct {
 	arn, session, externalID string
-	seconds                  int32
+	duration                 time.Duration
 	region                   string
 }
 
@@ -70,13 +71,10 @@ func (r role) with(base Identity) (Identity, error) {
 			return Key{}, err
 		}
 		signer := credentials.NewStaticCredentialsProvider(key.ID, key.Secret, key.Token)
-		out, err := r.client(endpoint, roots, signer).AssumeRole(ctx, &sts.AssumeRoleInput{
-			RoleArn: &r.arn, RoleSessionName: r.sessionName(), ExternalId: optional(r.externalID), DurationSeconds: optional(r.seconds),
-		})
-		if err != nil {
-			return Key{}, err
-		}
-		return keyOf(out.Credentials), nil
+		return retrieve(ctx, stscreds.NewAssumeRoleProvider(r.client(endpoint, roots, signer), r.arn, func(o *stscreds.AssumeRoleOptions) {
+			o.RoleSessionName, o.ExternalID = r.sessionName(), optional(r.externalID)
+			o.Duration = cmp.Or(r.duration, time.Hour) // STS's default; the library's is 15 minutes
+		}))
 	}}, err
 }
 
@@ -87,40 +85,36 @@ func (r role) withToken(file string) (Identity, error) {
 		return Identity{}, fmt.Errorf("read the web identity's token: %w", err)
 	}
 	endpoint, err := serviceEndpoint("sts")
-	isNew := endpoint.URL != variable("AWS_ENDPOINT_URL_STS")
-	return Identity{IsNew: isNew, fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
-		out, err := r.client(endpoint, roots, nil).AssumeRoleWithWebIdentity(ctx, &sts.AssumeRoleWithWebIdentityInput{
-			RoleArn: &r.arn, RoleSessionName: r.sessionName(), WebIdentityToken: &token, DurationSeconds: optional(r.seconds),
-		})
+	return Identity{fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
+		key, err := retrieve(ctx, stscreds.NewWebIdentityRoleProvider(r.client(endpoint, roots, nil), r.arn, webToken(token), func(o *stscreds.WebIdentityRoleOptions) {
+			o.RoleSessionName, o.Duration = r.sessionName(), r.duration
+		}))
 		if err != nil && endpoint.URL != "" {
 			return Key{}, fmt.Errorf("ask the server in %s: %w", endpoint.Origin, err)
-		} else if err != nil {
-			return Key{}, err
 		}
-		return keyOf(out.Credentials), nil
+		return key, err
 	}}, err
 }
 
+// webToken replaces the library's reader, which would send a file's line break too.
+type webToken string
+
+func (t webToken) GetIdentityToken() ([]byte, error) { return []byte(t), nil }
+
 func (r role) client(e Endpoint, roots *x509.CertPool, signer aws.CredentialsProvider) *sts.Client {
-	return sts.New(sts.Options{Region: r.region, BaseEndpoint: e.base(), Credentials: signer, HTTPClient: remoteClient(roots), Retryer: retryer()})
+	return sts.New(sts.Options{Region: r.region, BaseEndpoint: optional(e.URL), Credentials: signer, HTTPClient: remoteClient(roots), Retryer: retryer()})
 }
 
-func (r role) sessionName() *string {
-	return new(cmp.Or(r.session, fmt.Sprint("highwater-", time.Now().Unix())))
+func (r role) sessionName() string {
+	return cmp.Or(r.session, fmt.Sprint("highwater-", time.Now().Unix()))
 }
 
-// keyOf exists because the library's providers panic if an answer lacks a field.
-func keyOf(c *types.Credentials) Key {
-	c = cmp.Or(c, &types.Credentials{})
-	key := Key{ID: aws.ToString(c.AccessKeyId), Secret: aws.ToString(c.SecretAccessKey), Token: aws.ToString(c.SessionToken)}
-	return key.until(aws.ToTime(c.Expiration))
-}
-
-func optional[T comparable](v T) *T {
-	if v == *new(T) {
+// optional returns nil for "", as the library takes it.
+func optional(s string) *string {
+	if s == "" {
 		return nil
 	}
-	return &v
+	return &s
 }
 
 func readToken(file string) (string, error) {
@@ -133,19 +127,13 @@ func readToken(file string) (string, error) {
 }
 
 // fromSSO uses the login that `aws sso login` has left in the user's home.
-func (f *files) fromSSO(p section) (Identity, error) {
-	sessionName, login := p["sso_session"], p
-	if sessionName != "" {
-		login = f.sections["sso-session "+sessionName]
-		if login == nil {
-			return Identity{}, fmt.Errorf("the config file has no [sso-session %s]", sessionName)
-		}
-	}
-	account, roleName, region, start := p["sso_account_id"], p["sso_role_name"], cmp.Or(login["sso_region"], p["sso_region"]), login["sso_start_url"]
-	if slices.Contains([]string{account, roleName, region, cmp.Or(sessionName, start)}, "") {
+func fromSSO(p *awsconfig.SharedConfig) (Identity, error) {
+	login := cmp.Or(p.SSOSession, &awsconfig.SSOSession{SSOStartURL: p.SSOStartURL})
+	account, roleName, region, start := p.SSOAccountID, p.SSORoleName, cmp.Or(login.SSORegion, p.SSORegion), login.SSOStartURL
+	if slices.Contains([]string{account, roleName, region, cmp.Or(login.Name, start)}, "") {
 		return Identity{}, errors.New("SSO needs sso_account_id, sso_role_name, sso_region and sso_start_url")
 	}
-	cache, err := ssocreds.StandardCachedTokenFilepath(cmp.Or(sessionName, start))
+	cache, err := ssocreds.StandardCachedTokenFilepath(cmp.Or(login.Name, start))
 	if err == nil {
 		_, err = os.Stat(cache)
 	}
@@ -155,8 +143,8 @@ func (f *files) fromSSO(p section) (Identity, error) {
 	portal, portalErr := serviceEndpoint("sso")
 	oidc, oidcErr := serviceEndpoint("sso_oidc")
 	return Identity{fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
-		client := sso.New(sso.Options{Region: region, BaseEndpoint: portal.base(), HTTPClient: remoteClient(roots), Retryer: retryer()})
-		renewer := ssooidc.New(ssooidc.Options{Region: region, BaseEndpoint: oidc.base(), HTTPClient: remoteClient(roots), Retryer: retryer()})
+		client := sso.New(sso.Options{Region: region, BaseEndpoint: optional(portal.URL), HTTPClient: remoteClient(roots), Retryer: retryer()})
+		renewer := ssooidc.New(ssooidc.Options{Region: region, BaseEndpoint: optional(oidc.URL), HTTPClient: remoteClient(roots), Retryer: retryer()})
 		key, err := retrieve(ctx, ssocreds.New(client, account, roleName, start, func(o *ssocreds.Options) {
 			o.SSOTokenProvider = ssocreds.NewSSOTokenProvider(renewer, cache)
 		}))
@@ -169,14 +157,14 @@ func (f *files) fromSSO(p section) (Identity, error) {
 
 // fromContainer asks the agent of ECS, or of EKS Pod Identity.
 func fromContainer() (Identity, error) {
-	address := variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")
-	if path := variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); path != "" {
-		address = "http://" + agentAddresses[0] + path
+	address := value("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+	if path := value("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); path != "" {
+		address = cmp.Or(value("AWS_CONTAINER_SERVICE_ENDPOINT"), "http://"+agentAddresses[0]) + path
 	}
 	if address == "" {
 		return Identity{}, errAbsent
 	}
-	token, file := variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"), variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+	token, file := value("AWS_CONTAINER_AUTHORIZATION_TOKEN"), value("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
 	var err error
 	if file != "" {
 		if token, err = readToken(file); err != nil {
@@ -184,8 +172,7 @@ func fromContainer() (Identity, error) {
 		}
 	}
 	return Identity{Origin: "the container's role", fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
-		// Releases up to 0.5.0 took any address if there is a token file.
-		if file == "" && !isPrivate(ctx, address) {
+		if !isPrivate(ctx, address) {
 			return Key{}, errors.New("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, or name this machine or the agent of ECS or EKS")
 		}
 		return retrieve(ctx, endpointcreds.New(address, func(o *endpointcreds.Options) {
@@ -209,14 +196,25 @@ func isPrivate(ctx context.Context, address string) bool {
 	})
 }
 
-// fromInstance leaves AWS_EC2_METADATA_SERVICE_ENDPOINT to the library.
 func fromInstance() (Identity, error) {
-	if isTrue(variable("AWS_EC2_METADATA_DISABLED")) {
-		return Identity{}, fmt.Errorf("%w, because AWS_EC2_METADATA_DISABLED is true", errAbsent)
+	if disabled, from := setting("AWS_EC2_METADATA_DISABLED"); isTrue(disabled) {
+		return Identity{}, fmt.Errorf("%w, because %s is true", errAbsent, from)
+	}
+	options := imds.Options{
+		ClientEnableState: imds.ClientEnabled, Endpoint: value("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+		Retryer: retryer(), DisableDefaultTimeout: true, DisableDefaultMaxBackoff: true,
+	}
+	if mode, from := setting("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"); options.EndpointMode.SetFromString(mode) != nil {
+		return Identity{}, fmt.Errorf("%s must be IPv4 or IPv6", from)
 	}
 	return Identity{Origin: "the instance's role", fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
-		client := imds.New(imds.Options{HTTPClient: metadataClient{localClient(roots)}, Retryer: retryer(), DisableDefaultTimeout: true, DisableDefaultMaxBackoff: true})
-		return retrieve(ctx, ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client }))
+		client := imds.New(options, func(o *imds.Options) { o.HTTPClient = metadataClient{localClient(roots)} })
+		key, err := retrieve(ctx, ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client }))
+		if err != nil {
+			return Key{}, fmt.Errorf("%w: %w", ErrOutage, err)
+		}
+		key.Lasting = true
+		return key, nil
 	}}, nil
 }
 

@@ -97,14 +97,15 @@ func NewS3(opt S3Options) (*S3, error) {
 	}
 	s := &S3{opt: opt, transport: transport, buffers: make(chan struct{}, max(opt.Parts, 1))}
 	s.keys.load, s.credentials = s.loadAndWarn, credentials.New(&s.keys)
-	if err := s.setEndpoint(cmp.Or(opt.Endpoint, &url.URL{Scheme: "https", Host: "s3." + opt.Region + ".amazonaws.com"})); err != nil {
+	if err := s.setEndpoint(opt.Endpoint); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// setEndpoint makes the clients. It must not be called after the first request.
+// setEndpoint makes the clients; nil stands for AWS. It must not be called after the first request.
 func (s *S3) setEndpoint(endpoint *url.URL) error {
+	endpoint = regional(endpoint, s.opt.Region)
 	byPath, err := s.newClient(endpoint, minio.BucketLookupPath, watchedTransport{next: s.transport})
 	if err != nil {
 		return err
@@ -118,8 +119,9 @@ func (s *S3) setEndpoint(endpoint *url.URL) error {
 	return nil
 }
 
-func (s *S3) newClient(endpoint *url.URL, style minio.BucketLookupType, transport watchedTransport) (*minio.Core, error) {
-	client, err := minio.NewCore(endpoint.Host, &minio.Options{
+func (s *S3) newClient(endpoint *url.URL, style minio.BucketLookupType, next watchedTransport) (*minio.Core, error) {
+	host, transport := s.keepHost(endpoint, style, next)
+	client, err := minio.NewCore(host, &minio.Options{
 		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport,
 		Region: s.opt.Region, BucketLookup: style,
 		MaxRetries: 1, // call repeats requests, also after a stall or half a response

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,4 +58,51 @@ func TestAuthoritiesApplyToSTS(t *testing.T) {
 	if err := retrieve(); err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("without the authority: %v", err)
 	}
+}
+
+func TestInstanceKeyOutlastsAnOutage(t *testing.T) {
+	var down atomic.Bool
+	m, service := awstest.New(t), httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		awstest.Serve(w, r)
+	}))
+	defer service.Close()
+	m.Set("EC2_METADATA_SERVICE_ENDPOINT=" + service.URL)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWitness(t, &url.URL{Scheme: "http", Host: "own"}, awsconf.NewChain("test", awsconf.DefaultSources...))
+		defer w.Close()
+		expect := func(after time.Duration, want string) {
+			t.Helper()
+			w.expect(after, want)
+			<-time.After(time.Minute) // for the attempts of a renewal
+		}
+		expect(0, "instance@own")
+		down.Store(true)
+		expect(50*time.Minute, "instance@own")
+		expect(15*time.Minute, "instance@own")
+		expect(5*time.Hour, "instance@own")
+		w.refusals = 1
+		expect(0, "from the instance's role")
+		expect(0, "from the instance's role")
+		down.Store(false)
+		expect(0, "instance@own")
+
+		// The key and the outage both end while no request is sent.
+		down.Store(true)
+		expect(2*time.Hour, "instance@own")
+		down.Store(false)
+		w.refusals = 1
+		expect(24*time.Hour, "instance@own")
+
+		// Only the metadata service is excused.
+		m.Write(".aws/config", "[default]\ncredential_source = Ec2InstanceMetadata")
+		w = newWitness(t, &url.URL{Scheme: "http", Host: "own"}, awsconf.NewChain("test", awsconf.DefaultSources...))
+		defer w.Close()
+		expect(0, "instance@own")
+		m.Write(".aws/config", "[default]\nrole_arn = r")
+		expect(2*time.Hour, "no credentials to assume it with")
+	})
 }

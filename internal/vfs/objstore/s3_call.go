@@ -60,6 +60,9 @@ func (s *S3) call(ctx context.Context, op operation, r request) error {
 		if attempts == 1 {
 			firstFailure = time.Now()
 		}
+		if refusesKey(err) && s.keys.dropRefused() && attempts == 1 {
+			continue
+		}
 		if !worthRepeating(err, attempts, time.Since(firstFailure)) {
 			return s.explain(op, err)
 		}

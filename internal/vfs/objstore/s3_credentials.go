@@ -3,6 +3,7 @@ package objstore
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -77,7 +78,7 @@ func (k *keyring) await(ctx context.Context) error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Now().Before(k.key.Expires) {
+	if k.hasUsableKey() {
 		return nil
 	}
 	return k.err // if the source has just given an expired key, the server decides
@@ -93,10 +94,36 @@ func (k *keyring) renew() <-chan struct{} {
 		k.loading, k.cancel = make(chan struct{}), cancel
 		go func() { k.finish(k.load(ctx)) }()
 	}
-	if now.Before(k.key.Expires) {
+	if k.hasUsableKey() {
 		return nil
 	}
 	return k.loading
+}
+
+// hasUsableKey needs the lock.
+func (k *keyring) hasUsableKey() bool {
+	return time.Now().Before(k.key.Expires) || k.isInOutage()
+}
+
+// isInOutage reports whether the key stays in use although it can't be renewed. It needs the lock.
+func (k *keyring) isInOutage() bool { return k.key.Lasting && errors.Is(k.err, awsconf.ErrOutage) }
+
+// dropRefused ends the use of a key that was kept through an outage. It reports whether another
+// attempt may get a newer key, or at least the reason why there is none.
+func (k *keyring) dropRefused() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	lasting := k.key.Lasting
+	if k.isInOutage() {
+		k.key.Lasting, k.key.Expires = false, time.Now()
+	}
+	return lasting
+}
+
+func (k *keyring) current() awsconf.Key {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.key
 }
 
 func (k *keyring) finish(key awsconf.Key, err error) {

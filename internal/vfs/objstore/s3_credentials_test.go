@@ -41,6 +41,8 @@ type witness struct {
 	*S3
 	t    *testing.T
 	last string // the signer and the host of the last request
+
+	refusals int // so many of the next requests are told that their key has expired
 }
 
 func newWitness(t *testing.T, endpoint *url.URL, c Credentials) *witness {
@@ -50,7 +52,13 @@ func newWitness(t *testing.T, endpoint *url.URL, c Credentials) *witness {
 	s.SetHosts(nil)
 	s.transport.RegisterProtocol("http", roundTripper(func(r *http.Request) (*http.Response, error) {
 		w.last = awstest.Signer(r) + "@" + r.URL.Host
-		return httptest.NewRecorder().Result(), nil
+		answer := httptest.NewRecorder()
+		if w.refusals > 0 {
+			w.refusals--
+			answer.WriteHeader(http.StatusBadRequest)
+			answer.WriteString("<Error><Code>ExpiredToken</Code></Error>")
+		}
+		return answer.Result(), nil
 	}))
 	return w
 }

@@ -55,6 +55,11 @@ func isThrottled(err error) bool {
 		e.StatusCode == http.StatusServiceUnavailable || strings.Contains(e.Code, "Throttl")
 }
 
+// refusesKey reports whether the server says that a temporary key has ended.
+func refusesKey(err error) bool {
+	return slices.Contains([]string{"ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAccessKeyId"}, answer(err).Code)
+}
+
 // passingCodes have a status of 4xx, but the same request may succeed later.
 var passingCodes = []string{"RequestTimeout", "IncompleteBody", "BadDigest", "OperationAborted"}
 

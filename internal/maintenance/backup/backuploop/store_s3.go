@@ -53,7 +53,6 @@ func newS3(path string, given S3Options) (*Store, error) {
 
 func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 	opt.PartSize, opt.TryCRC = partSize, true
-	region, regionFrom := setting(o.Region, "--s3-region", "AWS_REGION", "AWS_DEFAULT_REGION")
 	endpoint := awsconf.EndpointVariable("s3")
 	if o.Endpoint != "" {
 		endpoint = awsconf.Endpoint{URL: strings.TrimSpace(o.Endpoint), Origin: "--s3-endpoint"}
@@ -63,18 +62,10 @@ func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 		if opt.Endpoint, ok = objstore.ParseEndpoint(endpoint.URL); !ok {
 			return opt, fmt.Errorf("%s must be https://HOST or https://HOST:PORT, without a user or a path", endpoint.Origin)
 		}
-		region = cmp.Or(region, anyRegion)
-	} else if region == "" {
-		regionFrom = "the profile's region"
-		if region, err = profileRegion(); err != nil {
-			return opt, err
-		}
 	}
-	if region == "" {
-		return opt, errors.New("name the bucket's region with --s3-region or AWS_REGION, or a server other than AWS with --s3-endpoint")
-	}
-	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(region) {
-		return opt, fmt.Errorf("%s is %q; use a name such as eu-west-1", regionFrom, region)
+	region, err := o.region(opt.Endpoint != nil)
+	if err != nil {
+		return opt, err
 	}
 	opt.Region, opt.Credentials = region, awsconf.NewChain(region, awsconf.DefaultSources...)
 
@@ -101,17 +92,22 @@ func (o S3Options) resolve() (opt objstore.S3Options, err error) {
 // anyRegion is what servers without regions expect.
 const anyRegion = "us-east-1"
 
-// profileRegion returns "" if AWS's profile has neither a region nor an endpoint.
-func profileRegion() (string, error) {
-	region, err := awsconf.Region()
-	if region != "" || err != nil {
-		return region, err
+func (o S3Options) region(hasEndpoint bool) (_ string, err error) {
+	region, from := strings.TrimSpace(o.Region), "--s3-region"
+	if region == "" {
+		if region, from, err = awsconf.Region(); err != nil {
+			return "", fmt.Errorf("find the region, because there is no --s3-region: %w", err)
+		}
 	}
-	endpoint, _, err := objstore.ProfileEndpoint()
-	if endpoint == nil {
-		return "", err
+	if region == "" && !hasEndpoint {
+		if endpoint, _, err := objstore.ProfileEndpoint(); endpoint == nil {
+			return "", cmp.Or(err, errors.New("name the bucket's region with --s3-region or AWS_REGION, or a server other than AWS with --s3-endpoint"))
+		}
 	}
-	return anyRegion, nil
+	if !regexp.MustCompile(`^[\w.-]*$`).MatchString(region) {
+		return "", fmt.Errorf("%s is %q; use a name such as eu-west-1", from, region)
+	}
+	return cmp.Or(region, anyRegion), nil
 }
 
 // setting returns the value of an option, or else of the first variable that has one, and its name.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit/must"
+	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
 	"github.com/highwater/highwater/internal/vfs/objstore"
 	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
@@ -24,11 +25,10 @@ func fails(t *testing.T, err error, want string) {
 func startS3(t *testing.T) *objstoretest.S3 {
 	server := objstoretest.StartS3(objstoretest.S3Options{PrivateAuthority: true})
 	t.Cleanup(server.Close)
+	awstest.New(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", objstoretest.AccessKeyID)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", objstoretest.SecretKey)
 	t.Setenv("AWS_ENDPOINT_URL_S3", server.URL())
-	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	t.Setenv("AWS_CA_BUNDLE", "")
 	return server
 }
 
@@ -52,6 +52,31 @@ func TestBadLocations(t *testing.T) {
 	f("s3://bucket", S3Options{Region: "EU (Ireland)"}, "eu-west-1")
 	f("s3://bucket", S3Options{StorageClass: "glacier"}, "read at once")
 	f("s3://bucket", S3Options{CAFile: "doc.go"}, "no certificate")
+}
+
+func TestRegion(t *testing.T) {
+	f := func(o S3Options, variables, profile, want string) {
+		t.Helper()
+		m := awstest.New(t)
+		m.Set(variables)
+		m.Write(".aws/config", "[default]\n"+profile)
+		opt, err := o.resolve() // sends nothing
+		if cause, ok := strings.CutPrefix(want, "!"); ok {
+			fails(t, err, cause)
+		} else if err != nil || opt.Region != want {
+			t.Errorf("%+v, %q, %q: got %q, %v; want %s", o, variables, profile, opt.Region, err, want)
+		}
+	}
+	own := S3Options{Endpoint: "http://own"}
+	f(own, "", "region = garage", "garage")
+	f(S3Options{}, "ENDPOINT_URL=http://own", "region = garage", "garage")
+	f(own, "", "", "us-east-1")
+	f(own, "DEFAULT_REGION=a", "broken", "a")
+	f(own, "REGION=a -Daws.region=b", "region = garage", "b")
+	f(own, "", "broken", "!--s3-region")
+	f(S3Options{Region: "a"}, "REGION=b", "region = c", "a")
+	f(S3Options{}, "", "endpoint_url = http://own", "us-east-1")
+	f(S3Options{}, "", "", "!name the bucket's region")
 }
 
 // The server demands a checksum, as a bucket with object lock does.

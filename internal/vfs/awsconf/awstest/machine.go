@@ -9,8 +9,11 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // Machine has STS, SSO, a container's agent and the instance's metadata service at one URL. The id
@@ -23,12 +26,16 @@ type Machine struct {
 // Secret is the secret of all keys.
 const Secret = "hidden"
 
+// No test, and no program that it starts, may ask the real metadata service. New turns the service
+// on again, together with an address of its own.
+func init() { os.Setenv("AWS_EC2_METADATA_DISABLED", "true") }
+
 // New replaces the process's variables for AWS until the test ends.
 func New(t *testing.T) *Machine {
 	server := httptest.NewServer(http.HandlerFunc(Serve))
 	t.Cleanup(server.Close)
 	for _, v := range os.Environ() {
-		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") || slices.Contains(config.VariableNames(), name) {
 			t.Setenv(name, "")
 		}
 	}
@@ -44,9 +51,14 @@ func (m *Machine) expand(text string) string {
 	return strings.NewReplacer("$URL", m.URL, "$HOME", m.Home).Replace(text)
 }
 
-// Set takes words of the form NAME=VALUE, without the AWS_ in front. $URL and $HOME are replaced.
+// Set takes words of the form NAME=VALUE, without the AWS_ in front. A word that begins with -D
+// is added to KAFKA_OPTS. $URL and $HOME are replaced.
 func (m *Machine) Set(variables string) {
 	for word := range strings.FieldsSeq(variables) {
+		if strings.HasPrefix(word, "-D") {
+			m.t.Setenv("KAFKA_OPTS", os.Getenv("KAFKA_OPTS")+" "+m.expand(word))
+			continue
+		}
 		name, value, _ := strings.Cut(word, "=")
 		m.t.Setenv("AWS_"+name, m.expand(value))
 	}
@@ -85,9 +97,10 @@ func Serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprint(w, "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>")
 	case r.Method == "POST":
-		id := r.FormValue("RoleArn") + r.FormValue("ExternalId") + r.FormValue("DurationSeconds") + "&lt;" + cmp.Or(r.FormValue("WebIdentityToken"), strings.ReplaceAll(Signer(r), "<", "&lt;"))
+		seconds := strings.TrimPrefix(r.FormValue("DurationSeconds"), "3600") // STS's default
+		id := r.FormValue("RoleArn") + r.FormValue("ExternalId") + seconds + "&lt;" + cmp.Or(r.FormValue("WebIdentityToken"), strings.ReplaceAll(Signer(r), "<", "&lt;"))
 		fmt.Fprintf(w, "<%sResponse><%[1]sResult><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey>"+
-			"<Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>", r.FormValue("Action"), id, Secret, expiry)
+			"<SessionToken>token</SessionToken><Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>", r.FormValue("Action"), id, Secret, expiry)
 	case name == "token", name == "security-credentials":
 		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
 		fmt.Fprint(w, "instance")

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	_ "github.com/highwater/highwater/internal/vfs/awsconf/awstest" // keeps tests from the real metadata service
 	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
