@@ -28,7 +28,7 @@ type parser struct {
 }
 
 var (
-	jaasBlank    = regexp.MustCompile(`^(?:\s|//.*|(?s:/\*.*?\*/))*`)
+	jaasBlank    = regexp.MustCompile(`^(?:\s|//[^\r\n]*|(?s:/\*.*?\*/))*`)
 	jaasWord     = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|[^\s"'=;{}]+)`)
 	jaasEscape   = regexp.MustCompile(`\\.`)
 	jaasProperty = regexp.MustCompile(`\$\{[^}]+\}`)

@@ -84,6 +84,7 @@ func TestEncodingsOfJAASFile(t *testing.T) {
 	}
 	f("// J\xf6rg\n/* \xf6 */ A { B required p=\"ö\"; };", "map[p:ö]")
 	f("A {\nB required p=\"\xf6\"; };", "FILE: line 2, column 14: expected valid UTF-8; save the file as UTF-8")
+	f("// old line ends\rA { B required p=x; };\r", "map[p:x]")
 	wide := strings.Join(strings.Split("A { B required p=_; };", ""), "\x00") + "\x00"
 	f("\xff\xfe"+strings.Replace(wide, "_", "\xf6", 1), "map[p:ö]")
 	f(wide, "FILE: line 1: the text has zero bytes")
