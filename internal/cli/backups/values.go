@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -81,7 +82,9 @@ const timeExamples = `2027-01-05T14:30:00Z, "2027-01-05 15:30 +01:00", "2h ago",
 var (
 	unixTime = regexp.MustCompile(`^@?(\d{10}|\d{13})$`)
 	// calendarTime matches a date, the hour and minute, the seconds, and a zone.
-	calendarTime = regexp.MustCompile(`^(\d{4}[-/]\d\d[-/]\d\d)(?:T|\s+)(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?\s*(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$`)
+	calendarTime = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(\d{4}[-/]\d\d[-/]\d\d)(?:T|\s+)(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?\s*(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$`)
+	})
 )
 
 // parseTime reads a time. Without a zone, it takes it only if the zone of now is UTC: logs show
@@ -99,7 +102,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		n, err := strconv.ParseInt(millis, 10, 64)
 		return time.UnixMilli(n), err
 	}
-	if m := calendarTime.FindStringSubmatch(text); m != nil {
+	if m := calendarTime().FindStringSubmatch(text); m != nil {
 		if m[3] == "" {
 			m[3] = ":00"
 		}

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	krb5 "github.com/jcmturner/gokrb5/v8/config"
@@ -194,16 +195,20 @@ func addKDCs(c *krb5.Config, realm, value string) {
 
 // knownTypes lists the encryption types in our order of preference, with their names and
 // those of their families.
-var knownTypes = []struct {
+var knownTypes = sync.OnceValue(func() []knownType {
+	return []knownType{
+		{etypeID.AES256_CTS_HMAC_SHA1_96, regexp.MustCompile(`^(aes|aes-sha1|aes256-(cts|sha1|cts-hmac-sha1-96))$`)},
+		{etypeID.AES128_CTS_HMAC_SHA1_96, regexp.MustCompile(`^(aes|aes-sha1|aes128-(cts|sha1|cts-hmac-sha1-96))$`)},
+		{etypeID.AES256_CTS_HMAC_SHA384_192, regexp.MustCompile(`^(aes|aes-sha2|aes256-(sha2|cts-hmac-sha384-192))$`)},
+		{etypeID.AES128_CTS_HMAC_SHA256_128, regexp.MustCompile(`^(aes|aes-sha2|aes128-(sha2|cts-hmac-sha256-128))$`)},
+		{etypeID.DES3_CBC_SHA1_KD, regexp.MustCompile(`^des3(-(cbc|hmac)-sha1(-kd)?)?$`)},
+		{etypeID.RC4_HMAC, regexp.MustCompile(`^(rc4|rc4-hmac|arcfour-hmac(-md5)?)$`)},
+	}
+})
+
+type knownType struct {
 	id    int32
 	names *regexp.Regexp
-}{
-	{etypeID.AES256_CTS_HMAC_SHA1_96, regexp.MustCompile(`^(aes|aes-sha1|aes256-(cts|sha1|cts-hmac-sha1-96))$`)},
-	{etypeID.AES128_CTS_HMAC_SHA1_96, regexp.MustCompile(`^(aes|aes-sha1|aes128-(cts|sha1|cts-hmac-sha1-96))$`)},
-	{etypeID.AES256_CTS_HMAC_SHA384_192, regexp.MustCompile(`^(aes|aes-sha2|aes256-(sha2|cts-hmac-sha384-192))$`)},
-	{etypeID.AES128_CTS_HMAC_SHA256_128, regexp.MustCompile(`^(aes|aes-sha2|aes128-(sha2|cts-hmac-sha256-128))$`)},
-	{etypeID.DES3_CBC_SHA1_KD, regexp.MustCompile(`^des3(-(cbc|hmac)-sha1(-kd)?)?$`)},
-	{etypeID.RC4_HMAC, regexp.MustCompile(`^(rc4|rc4-hmac|arcfour-hmac(-md5)?)$`)},
 }
 
 func isAES(t int32) bool {
@@ -212,7 +217,7 @@ func isAES(t int32) bool {
 
 // encryptionTypes returns the known types that a list such as "DEFAULT -rc4" allows.
 func encryptionTypes(list string) (ids []int32) {
-	for _, t := range knownTypes {
+	for _, t := range knownTypes() {
 		allowed := list == ""
 		for _, word := range splitValues(strings.ToLower(list)) {
 			name := strings.TrimLeft(word, "+-")
