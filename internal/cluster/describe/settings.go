@@ -4,7 +4,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/highwater/highwater/internal/config"
 )
@@ -23,11 +22,9 @@ const (
 var (
 	// localKey matches the configs that describe a cluster's machines, its files, or the
 	// connections between its nodes. All others are compared, so a new key can't be forgotten.
-	localKey = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^(node|broker|process|controller|metadata|internal|remote|replica|socket|queued|config|metric|metrics|kafka|zookeeper)\.` +
-			`|^sasl\.(mechanism|login|client|oauthbearer\.(client|assertion|token))\.|^ssl\.(keystore|truststore)\.|^log\.cleaner\.(io|dedupe)\.` +
-			`|listeners$|\.dirs?$|inter\.broker|threads|fetchers|throttled`)
-	})
+	localKey = regexp.MustCompile(`^(node|broker|process|controller|metadata|internal|remote|replica|socket|queued|config|metric|metrics|kafka|zookeeper)\.` +
+		`|^sasl\.(mechanism|login|client|oauthbearer\.(client|assertion|token))\.|^ssl\.(keystore|truststore)\.|^log\.cleaner\.(io|dedupe)\.` +
+		`|listeners$|\.dirs?$|inter\.broker|threads|fetchers|throttled`)
 	// listenerPrefix matches what may stand before a key: a listener, and one of its mechanisms.
 	listenerPrefix = regexp.MustCompile(`^listener\.name\.[^.]+\.((plain|gssapi|oauthbearer|scram-sha-\d+)\.)?`)
 	// urlSecrets matches the parts of a URL that may contain a password.
@@ -38,7 +35,7 @@ var (
 func (s Settings) Add(name, value string) {
 	k := config.BrokerTable.Lookup(listenerPrefix.ReplaceAllString(name, ""))
 	public := k != nil && k.Type != config.Password
-	shared := public && !k.Ours && !localKey().MatchString(k.Name)
+	shared := public && !k.Ours && !localKey.MatchString(k.Name)
 	if !shared && name != SuperUsersKey {
 		return
 	}

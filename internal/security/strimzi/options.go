@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/highwater/highwater/internal/config"
 )
@@ -43,9 +42,7 @@ var (
 
 	// serviceLink matches the variables that Kubernetes sets for a Service such as oauth-proxy.
 	// Creating one must not keep brokers from restarting.
-	serviceLink = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?)?)$`)
-	})
+	serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?)?)$`)
 )
 
 // Merge returns the options of a JAAS entry and an environment of NAME=value. A system property
@@ -66,7 +63,7 @@ func Merge(entry map[string]string, environ []string) (o Options, err error) {
 		set(name, value, "the variable "+name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
-		if strings.HasPrefix(name, "OAUTH_") && name == strings.ToUpper(name) && !serviceLink().MatchString(name) {
+		if strings.HasPrefix(name, "OAUTH_") && name == strings.ToUpper(name) && !serviceLink.MatchString(name) {
 			set(strings.ToLower(strings.ReplaceAll(name, "_", ".")), variables[name], "the variable "+name)
 		}
 	}
