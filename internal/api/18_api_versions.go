@@ -257,5 +257,5 @@ func (a *APIVersions) isPeer(cluster string) bool {
 		return false
 	}
 	s := a.Pair.State()
-	return s.Peer == cluster && (s.Role != pair.None || s.Kafka)
+	return s.PeerClusterID == cluster && (s.Role != pair.None || s.PeerIsKafka)
 }

@@ -110,7 +110,7 @@ func (c changes) order(q *standby.Query, a *standby.Answer) {
 		}
 	case q.Kind == standby.RestoreStep && step != nil:
 		if step.Verb == standby.FinishRestore && a.Restore.Waiting == "" && (step.AllowWiderAccess || len(a.Plan.Risks) == 0) {
-			c.record(timeline.Event{Action: timeline.Restore, Kind: timeline.Cluster, Key: "point", New: step.Point.Point})
+			c.record(timeline.Event{Action: timeline.Restore, Kind: timeline.Cluster, Key: "point", New: step.Point.PointID})
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pendin
 	switch {
 	case !may(r, op, kmsg.ACLResourceTypeCluster, clusterName):
 		done(&standby.Answer{Denied: true, Error: fmt.Sprintf("%s needs %v on cluster %s", r.Conn.Principal, op, b.ClusterID)})
-	case !valid || json.Unmarshal(query, &q) != nil || len(q.Order.Source)+len(q.Order.Address) > 100:
+	case !valid || json.Unmarshal(query, &q) != nil || len(q.Order.SourceAddresses)+len(q.Order.OwnAddresses) > 100:
 		done(&standby.Answer{Error: "the query is malformed or too large"})
 	case q.Kind == standby.AskSignpost:
 		done(b.answerSignpost(r, q.Client))
@@ -101,14 +101,14 @@ func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *stand
 	if c == nil || self == nil || !b.Replicas().Serving() {
 		return refusal
 	}
-	handle := map[kmsg.Key]rpc.Handler{kmsg.Metadata: b.Metadata, kmsg.FindCoordinator: b.FindCoordinator, kmsg.DescribeTopicPartitions: b.DescribeTopicPartitions}[kmsg.Key(c.Key)]
-	remote, err := netip.ParseAddrPort(c.Remote)
-	if _, ok := self.Endpoint(c.Listener); !ok || err != nil || handle == nil || c.Version < 0 || c.Version > schema.LookupAPI(c.Key).Max {
+	handle := map[kmsg.Key]rpc.Handler{kmsg.Metadata: b.Metadata, kmsg.FindCoordinator: b.FindCoordinator, kmsg.DescribeTopicPartitions: b.DescribeTopicPartitions}[kmsg.Key(c.APIKey)]
+	remote, err := netip.ParseAddrPort(c.RemoteAddress)
+	if _, ok := self.Endpoint(c.Listener); !ok || err != nil || handle == nil || c.APIVersion < 0 || c.APIVersion > schema.LookupAPI(c.APIKey).Max {
 		return refusal
 	}
-	inner := &rpc.Request{Key: c.Key, Version: c.Version, Body: c.Body, ClientID: c.ClientID, HasClientID: true, Received: r.Received, Now: r.Now, Conn: &rpc.Conn{
+	inner := &rpc.Request{Key: c.APIKey, Version: c.APIVersion, Body: c.Body, ClientID: c.ClientID, HasClientID: true, Received: r.Received, Now: r.Now, Conn: &rpc.Conn{
 		LogCause: r.Conn.LogCause,
-		ID:       r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.Token, Protocol: r.Conn.Protocol,
+		ID:       r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.UsedToken, Protocol: r.Conn.Protocol,
 	}}
 	handle(inner)
 	if inner.Response.Fail != nil {
@@ -172,8 +172,8 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		return local(r)
 	}
 	c := &standby.ClientRequest{
-		Listener: r.Conn.Listener, Principal: r.Conn.Principal, Token: r.Conn.Token, Remote: r.Conn.Remote.String(),
-		ClientID: strings.Clone(r.ClientID), Key: r.Key, Version: r.Version,
+		Listener: r.Conn.Listener, Principal: r.Conn.Principal, UsedToken: r.Conn.Token, RemoteAddress: r.Conn.Remote.String(),
+		ClientID: strings.Clone(r.ClientID), APIKey: r.Key, APIVersion: r.Version,
 	}
 	req := kmsg.RequestForKey(r.Key)
 	if len(r.Body) > maxQuery/2 || !decode(r, req) {
@@ -188,7 +188,7 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 			r.Body = c.Body
 			local(r)
 		case body != nil && b.HidesRefusal(r):
-			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.Key, c.Version, body)...)
+			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.APIKey, c.APIVersion, body)...)
 		case body != nil:
 			r.Response.Buf = append(r.Response.Buf, body...)
 		case canBeSentBack(r.Conn, req):

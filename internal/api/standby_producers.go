@@ -55,7 +55,7 @@ func txnRequestOf(r *rpc.Request, producer kafka.ProducerID) txnRequest {
 // unchanged.
 func (b *Broker) recoverable(q txnRequest, err error) error {
 	mustAbort := errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.InvalidProducerIDMapping)
-	if !mustAbort || q.producer < 0 || q.producer >= pair.Of(b.Image()).Promotion.Producer {
+	if !mustAbort || q.producer < 0 || q.producer >= pair.Of(b.Image()).Promotion.FirstProducerID {
 		return err
 	}
 	return q.afterPromotion(err)

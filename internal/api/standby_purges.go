@@ -42,7 +42,7 @@ func (b *Broker) checkPurge(r *rpc.Request, rep *replica.Replica, offset kafka.O
 		return nil
 	}
 	promotion, log := pair.Of(b.Image()).Promotion, rep.Log()
-	if promotion.Epoch == 0 || offset <= log.LogStartOffset() {
+	if promotion.FirstLeaderEpoch == 0 || offset <= log.LogStartOffset() {
 		return nil
 	}
 	if r.Conn.FirstPurge.IsZero() {
@@ -53,7 +53,7 @@ func (b *Broker) checkPurge(r *rpc.Request, rep *replica.Replica, offset kafka.O
 	if age < purgePause || justReturned {
 		return errStalePurge
 	}
-	_, inheritedEnd := log.EndOffsetForEpoch(promotion.Epoch - 1)
+	_, inheritedEnd := log.EndOffsetForEpoch(promotion.FirstLeaderEpoch - 1)
 	hasInherited := inheritedEnd > log.LogStartOffset()
 	// The promotion has appended at most one marker for each producer.
 	if producers, _ := log.CountProducers(true); hasInherited && offset <= inheritedEnd+producers {

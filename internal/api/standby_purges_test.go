@@ -29,7 +29,7 @@ func TestPurgeAfterPromotion(t *testing.T) {
 	f(javaClient, 1, "1")
 
 	w.lead(1, 0, 1)
-	w.apply(pair.State{Promotion: pair.Promotion{Epoch: 1, Time: w.now.UnixMilli()}}.Record())
+	w.apply(pair.State{Promotion: pair.Promotion{FirstLeaderEpoch: 1, Time: w.now.UnixMilli()}}.Record())
 	w.produceTo(topic, 0, 10)
 	f(javaClient, 15, refused)
 	f("highwater", 2, "2")

@@ -304,7 +304,7 @@ func (w *dryWorld) state() map[string]string {
 	}
 	for _, n := range w.pair {
 		s := pair.Of(n.Image())
-		sizes[n.Addr] = fmt.Sprint(s.Role, s.Term, s.Switch)
+		sizes[n.Addr] = fmt.Sprint(s.Role, s.Term, s.SwitchAttempt)
 	}
 	return sizes
 }

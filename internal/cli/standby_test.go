@@ -93,7 +93,7 @@ func TestHoldOutlastsTheRole(t *testing.T) {
 				t.Error("west applies the outdated retention")
 			}
 			if verb == "switch" { // one confirmation is enough
-				wait.Equal(t, true, func() bool { return pair.Of(east.Image()).Synced > 0 })
+				wait.Equal(t, true, func() bool { return pair.Of(east.Image()).CopiedMetadataOffset > 0 })
 				prints(west, "Completed", admin.RunConfigs, alterDefaults+"--delete-config "+key)
 				wait.Equal(t, "", func() string { return defaultOf(east, key) })
 			}

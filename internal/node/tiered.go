@@ -170,7 +170,7 @@ func (n *Node) refuseStoredTiered() error {
 }
 
 func newSegmentID(n *Node) kafka.UUID {
-	if pair.Of(n.Image()).Restore.Finished != 0 {
+	if pair.Of(n.Image()).Restore.FinishedAt != 0 {
 		return tiered.SignID(randomUUID(), n.dirs.identity.clusterID)
 	}
 	return randomUUID()
@@ -179,6 +179,6 @@ func newSegmentID(n *Node) kafka.UUID {
 // isOfOriginal recognizes the segments that newSegmentID hasn't signed. A topic that was created
 // or adopted after the restore has none of the original's.
 func isOfOriginal(n *Node, segment kafka.UUID, leader kafka.LeaderEpoch) bool {
-	mayBeRestored := pair.Of(n.Image()).Restore.Finished != 0 && leader >= standby.MinRestoredEpoch
+	mayBeRestored := pair.Of(n.Image()).Restore.FinishedAt != 0 && leader >= standby.MinRestoredEpoch
 	return mayBeRestored && !tiered.SignedBy(segment, n.dirs.identity.clusterID)
 }

@@ -40,8 +40,8 @@ func restoreMutants(caughtBy mutantAdder) {
 		broker    = "node/standbyagent/restore.go"
 	)
 	f := caughtBy(restoreWithFaults)
-	f("expected-end", "a log that has lost its end takes no later batches", broker, "case at.Offset != q.End:", "case false:")
-	f("sync", "a restore ends with synced logs", broker, "log.Flush(l.End)", "nil")
+	f("expected-end", "a log that has lost its end takes no later batches", broker, "case at.Offset != q.EndOffset:", "case false:")
+	f("sync", "a restore ends with synced logs", broker, "log.Flush(l.EndOffset)", "nil")
 	f("compare", "and only if they have the point's offsets", decisions, "len(unfinished) > 0", "false")
 	f("hold", "old records don't expire", decisions, "d.setFlag(img, describe.ClusterDefaults, holdKey, true)", "")
 	f("gap", "an only replica ends before a gap in its unsynced records", "partition/replica/recovery.go", "Role != pair.Restoring", "Role != pair.Unknown")
@@ -178,7 +178,7 @@ func (m *restoreScript) script() {
 	s.begin(s.forever(time.Second, m.checkClosed))
 	s.begin(s.forever(5*time.Second, m.electUncleanly))
 	s.changed = func() {
-		if s.state.Restore.Finished != 0 && s.oneIn(2) {
+		if s.state.Restore.FinishedAt != 0 && s.oneIn(2) {
 			s.begin(func() { m.during(m.blackOut) })
 		}
 	}
@@ -196,7 +196,7 @@ func (m *restoreScript) script() {
 
 // repeatTool does what an operator does. Only an interruption may end a restore that has begun.
 func (m *restoreScript) repeatTool() {
-	for s := m.target; s.state.Restore.Finished == 0; s.sleep(time.Second) {
+	for s := m.target; s.state.Restore.FinishedAt == 0; s.sleep(time.Second) {
 		ctx, stop := context.WithCancel(context.Background())
 		m.stop = stop
 		o := restore.Options{Network: m, Runtime: m}
@@ -204,13 +204,13 @@ func (m *restoreScript) repeatTool() {
 			o.Bootstrap = append(o.Bootstrap, n.address())
 		}
 		t, err := restore.Connect(ctx, o)
-		if err != nil || t.State.Restore.Finished != 0 {
+		if err != nil || t.State.Restore.FinishedAt != 0 {
 			continue
 		}
 		r, err := restore.New(t, m.point, restore.Choices{})
 		must(err)
 		if err = r.Run(ctx, m.read); err == nil {
-			require(s.state.Restore.Finished != 0, "the tool reports a restore that hasn't finished")
+			require(s.state.Restore.FinishedAt != 0, "the tool reports a restore that hasn't finished")
 		} else if ctx.Err() == nil {
 			require(strings.Contains(err.Error(), "is not running. Start it"), "the tool has failed: %v; %s", err, s.partitions())
 		}
@@ -347,7 +347,7 @@ func (m *restoreScript) hasLeaderless() bool {
 
 func (m *restoreScript) checkClosed() {
 	for _, n := range m.target.brokers {
-		if n.serves() && m.target.state.Restore.Finished == 0 {
+		if n.serves() && m.target.state.Restore.FinishedAt == 0 {
 			require(!n.broker.replicas.Serving() || len(n.broker.all()) == 0, "broker %d serves half a restore", n.id)
 		}
 	}

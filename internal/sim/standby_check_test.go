@@ -90,7 +90,7 @@ func (m *pairing) difference() string {
 	a, b := m.roles()
 	leads := a.state.Role == pair.Primary && a.serving() == len(a.brokers)
 	follows := b.state.Role == pair.Standby && b.serving() == 0
-	busy := b.state.Switch != 0 || b.state.Filling || pair.Rewinds.Read(b.image()) != nil
+	busy := b.state.SwitchAttempt != 0 || b.state.CopyIncomplete || pair.Rewinds.Read(b.image()) != nil
 	if !leads || !follows || busy {
 		return fmt.Sprintf("roles %+v and %+v, %d serve, rewinds %v; %s", a.state, b.state, a.serving(), pair.Rewinds.Read(b.image()), a.partitions()+b.partitions())
 	}

@@ -59,12 +59,12 @@ func (w promotion) promoted() (before, after *metadata.Image) {
 	var forks []pair.Fork
 	for i, name := range []string{stream, kafka.ConsumerOffsetsTopic, kafka.ShareGroupStateTopic} {
 		metadatatest.Replay(w.t, d, metadatatest.Topic(i+1, name), metadatatest.Partition(i+1, 0, 1))
-		forks = append(forks, pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(i + 1)}, End: 1})
+		forks = append(forks, pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(i + 1)}, EndOffset: 1})
 	}
-	forks[0].End = forkEnd
+	forks[0].EndOffset = forkEnd
 	before, _ = d.Apply()
 	d = metadata.NewDelta(before)
-	s := pair.State{Role: pair.Primary, Promotion: pair.Promotion{Epoch: 100, Producer: promotedProducer}}
+	s := pair.State{Role: pair.Primary, Promotion: pair.Promotion{FirstLeaderEpoch: 100, FirstProducerID: promotedProducer}}
 	for _, r := range s.Write(before, map[pair.List][]pair.Fork{pair.Receipt: forks}) {
 		metadatatest.Replay(w.t, d, r)
 	}

@@ -82,7 +82,7 @@ func (s *cutScript) awaitEqualReplicas(brokers []*raftNode) {
 // check returns the transactions that are committed.
 func (s *cutScript) check(arrived map[kafka.TopicPartition][]record.Batch) map[*work]bool {
 	s.awaitEqualReplicas(s.west.brokers)
-	c := standby.CuttingOf(s.west.image())
+	c := standby.CutStateOf(s.west.image())
 	s.Log("the cut is %+v", c)
 	s.east.c.Stats["commits aborted"] += int(c.Aborted)
 	s.east.c.Stats["commits completed"] += len(c.Commits)

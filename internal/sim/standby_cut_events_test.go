@@ -163,7 +163,7 @@ func (e *cutEvents) replaceDisk() {
 	}
 }
 
-func (e *cutEvents) check(c *standby.Cutting, arrived map[kafka.TopicPartition][]record.Batch, stays map[*work]bool) {
+func (e *cutEvents) check(c *standby.CutState, arrived map[kafka.TopicPartition][]record.Batch, stays map[*work]bool) {
 	start := e.s.west.awaitLeader(jobs, 0).Log().LogStartOffset()
 	for _, r := range e.readers {
 		copied := slices.Concat(arrived[r.group()], e.s.arrivedLate(r.group(), arrived[r.group()]))
@@ -202,7 +202,7 @@ func lastPosition(batches []record.Batch, group string) kafka.Offset {
 }
 
 // checkReader compares a group's position with the last one that the standby had copied.
-func (e *cutEvents) checkReader(c *standby.Cutting, r *jobReader, copied, start kafka.Offset) {
+func (e *cutEvents) checkReader(c *standby.CutState, r *jobReader, copied, start kafka.Offset) {
 	s := e.s
 	if copied < 0 {
 		return
@@ -223,7 +223,7 @@ func (e *cutEvents) checkReader(c *standby.Cutting, r *jobReader, copied, start 
 	}
 }
 
-func (e *cutEvents) checkDeletions(c *standby.Cutting, start kafka.Offset) {
+func (e *cutEvents) checkDeletions(c *standby.CutState, start kafka.Offset) {
 	s := e.s
 	named := kafka.NoOffset
 	for _, text := range c.Undeleted {
@@ -335,7 +335,7 @@ func (s *cutScript) forgetDeletions() {
 	s.west.boot(s.west.brokers...)
 	s.until("the standby's replicas", s.west.inSync)
 	s.promote()
-	start, named := s.west.awaitLeader(jobs, 0).Log().LogStartOffset(), standby.CuttingOf(s.west.image()).Undeleted
+	start, named := s.west.awaitLeader(jobs, 0).Log().LogStartOffset(), standby.CutStateOf(s.west.image()).Undeleted
 	require(start == 1 && slices.Equal(named, []string{jobs + "-0 below offset 2"}), "X10: the jobs start at %d, and the receipt names %q", start, named)
 }
 

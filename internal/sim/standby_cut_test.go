@@ -117,7 +117,7 @@ func (s *cutScript) setUp() {
 	must(err)
 	s.addEvents()
 	s.west.follow(s.east)
-	s.until("the first copy", func() bool { return !s.west.state.Filling })
+	s.until("the first copy", func() bool { return !s.west.state.CopyIncomplete })
 	for i := range 3 {
 		a := s.newClient(s.east, fmt.Sprint("app", i))
 		a.modern = s.oneIn(2)
@@ -131,7 +131,7 @@ func (s *cutScript) setUp() {
 	for _, n := range s.east.brokers {
 		latest = max(latest, n.clock().UnixMilli())
 	}
-	s.until("a stored time", func() bool { return s.west.state.Through.All > latest })
+	s.until("a stored time", func() bool { return s.west.state.Progress.AllCompleteUntil > latest })
 }
 
 // decline lets some things go wrong before the primary is lost.
@@ -309,12 +309,12 @@ func (s *cutScript) promoteAgain() {
 		return all
 	}
 	before := committed(s.west)
-	s.until("the copy", func() bool { return !s.east.state.Filling })
+	s.until("the copy", func() bool { return !s.east.state.CopyIncomplete })
 	s.sleep(2 * longestLag)
 	s.cut = true
 	s.east.insist(standby.Order{Verb: standby.Promote})
 	s.until("the second promotion", func() bool { return s.east.state.Role == pair.Primary })
-	require(slices.Equal(committed(s.east), before), "X3: a second promotion has changed outcomes: %+v", standby.CuttingOf(s.east.image()))
+	require(slices.Equal(committed(s.east), before), "X3: a second promotion has changed outcomes: %+v", standby.CutStateOf(s.east.image()))
 }
 
 // TestCutGivenUp lets every append of a rewrite fail, until the promotion goes on without it.
@@ -336,7 +336,7 @@ func (s *cutScript) giveUp() {
 // refuseRewrite lets a broker's appends to the ledger fail during the cut.
 func (s *cutScript) refuseRewrite(n *raftNode, refused func()) {
 	n.disk.SetFault(func(op vfs.Op) error {
-		if !appendsTo(op, ledger) || !s.west.state.Cutting() {
+		if !appendsTo(op, ledger) || !s.west.state.CutPending() {
 			return nil
 		}
 		refused()

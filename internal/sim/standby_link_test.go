@@ -64,15 +64,15 @@ func (s *side) observe(old *metadata.Image) {
 	if pair.Text(old) != pair.Text(s.image()) {
 		s.state = pair.Of(s.image())
 	}
-	if is := s.state; is.Role != was.Role || is.Switch != was.Switch || is.Ready != was.Ready {
-		s.Log("%s is %q: term %d, switch %d, ready %v, epoch %d", s.c.id(), is.Role, is.Term, is.Switch, is.Ready, is.Epoch)
+	if is := s.state; is.Role != was.Role || is.SwitchAttempt != was.SwitchAttempt || is.SwitchReady != was.SwitchReady {
+		s.Log("%s is %q: term %d, switch %d, ready %v, epoch %d", s.c.id(), is.Role, is.Term, is.SwitchAttempt, is.SwitchReady, is.FirstLeaderEpoch)
 		s.changed()
 	}
 	for b := range s.image().Brokers() {
 		if at := s.c.data.registeredAt[b.ID]; at > old.Provenance().Offset && was.Role != pair.None {
 			// A batch may end just before this record.
-			course := standby.CourseOf(at, []standby.Process{{Epoch: b.Epoch}}, pair.Mark{Offset: at - 1})
-			require(course == standby.Continues, "the registration of broker %d looks like a fork", b.ID)
+			course := standby.LineageOf(at, []standby.Registration{{BrokerEpoch: b.Epoch}}, pair.MetadataCheckpoint{Offset: at - 1})
+			require(course == standby.SameHistory, "the registration of broker %d looks like a fork", b.ID)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (s *side) insist(o standby.Order) {
 func (s *side) follow(source *side) {
 	o := standby.Order{Verb: standby.Follow, Force: true}
 	for _, n := range source.brokers {
-		o.Source = append(o.Source, n.address())
+		o.SourceAddresses = append(o.SourceAddresses, n.address())
 	}
 	s.await("a pair", func() string {
 		why := s.order(o)
@@ -133,10 +133,10 @@ func (s *side) takeOver() {
 		if s.state.Role == pair.Primary {
 			return ""
 		}
-		if givenUp := wasSwitching && s.state.Switch == 0; givenUp {
+		if givenUp := wasSwitching && s.state.SwitchAttempt == 0; givenUp {
 			s.sleep(20 * time.Second)
 		}
-		wasSwitching = s.state.Switch != 0
+		wasSwitching = s.state.SwitchAttempt != 0
 		refusal := s.order(standby.Order{Verb: standby.Switch, Force: true})
 		return fmt.Sprintf("%s; %+v", refusal, s.state)
 	})

@@ -133,7 +133,7 @@ func (m *pairing) refill() {
 
 func (m *pairing) checkRefill(b *side, id kafka.TopicID, name, content, refusal string, mayLack bool) {
 	receipt := pair.Index(standby.ReceiptOf(b.image())).Of(id, 0)
-	named := receipt.Incomplete || slices.Contains(standby.CuttingOf(b.image()).Lacking.Absent, name)
+	named := receipt.Incomplete || slices.Contains(standby.CutStateOf(b.image()).Lacking.Absent, name)
 	var got string
 	if kept.Has(b.image(), id) {
 		b.undelete(id, name)

@@ -76,7 +76,7 @@ func (m *pairing) switchDuringChanges() {
 	a, b := m.roles()
 	m.quiet = true
 	m.begin(b.takeOver)
-	m.until("the order", func() bool { return b.state.Switch != 0 })
+	m.until("the order", func() bool { return b.state.SwitchAttempt != 0 })
 	for ms := 1000; a.state.Role == pair.Primary; ms++ {
 		a.decide(topicConfigRequest(stream, "retention.ms", fmt.Sprint(ms)))
 	}
@@ -115,7 +115,7 @@ func (m *pairing) fork(alone func(*side)) (a, b *side) {
 func forgetForks(s *side) {
 	forks := pair.Receipt.Read(s.image())
 	for i := range forks {
-		forks[i].End, forks[i].LastEpoch = pair.UnknownEnd, s.state.Epoch-1
+		forks[i].EndOffset, forks[i].LastEpoch = pair.UnknownEnd, s.state.FirstLeaderEpoch-1
 	}
 	for _, r := range s.state.Write(s.image(), map[pair.List][]pair.Fork{pair.Receipt: forks}) {
 		s.write(r)
@@ -189,7 +189,7 @@ func (m *pairing) rejoinWithoutReplica() {
 	problems := a.problems()
 	require(strings.Contains(problems, "Broker 6 ") && strings.Contains(problems, table+"-0"), "the status doesn't say what the rejoin waits for: %s", problems)
 	a.decide(assignRequest(table, 0, 4, 5))
-	m.until("the advice to help", func() bool { return !a.state.Filling })
+	m.until("the advice to help", func() bool { return !a.state.CopyIncomplete })
 }
 
 // rejoinOnFullDisks leaves the rewinds pending, until its result is called.

@@ -298,7 +298,7 @@ func (m *pairing) loseStandbyInSwitch() {
 	a, b := m.roles()
 	m.calm()
 	b.insist(standby.Order{Verb: standby.Switch, Force: true})
-	for a.state.Role == pair.Primary && b.state.Switch != 0 {
+	for a.state.Role == pair.Primary && b.state.SwitchAttempt != 0 {
 		m.sleep(time.Millisecond)
 	}
 	m.cut = true
@@ -328,7 +328,7 @@ func (m *pairing) takeBack() {
 	m.calm()
 	m.settle(false)
 	b.insist(standby.Order{Verb: standby.Switch, Force: true})
-	for a.state.Role != pair.Standby && b.state.Switch != 0 {
+	for a.state.Role != pair.Standby && b.state.SwitchAttempt != 0 {
 		m.sleep(time.Millisecond)
 	}
 	if a.state.Role == pair.Standby && b.state.Role == pair.Standby {
@@ -584,7 +584,7 @@ func (m *pairing) restart() {
 	require(a.serving() == 0, "the primary serves without its peer")
 	epoch := m.epochs[m.term]
 	a.insist(standby.Order{Verb: standby.Promote})
-	require(a.state.Epoch > epoch, "a primary with older files could repeat an epoch")
+	require(a.state.FirstLeaderEpoch > epoch, "a primary with older files could repeat an epoch")
 	m.await("the released primary", allServe)
 	m.settle(false)
 }
@@ -684,5 +684,5 @@ func (m *pairing) detach() {
 	m.await("two ordinary clusters", func() string {
 		return unless(a.state.Role == pair.None && a.serving()+b.serving() == 6, a.state, b.state)
 	})
-	require(m.producerID(b) > m.producerID(a) && b.state.Epoch > m.epochs[m.term], "detach has not raised the counters")
+	require(m.producerID(b) > m.producerID(a) && b.state.FirstLeaderEpoch > m.epochs[m.term], "detach has not raised the counters")
 }

@@ -106,7 +106,7 @@ func failPowerInHandover(ofSource bool) func(*pairing) {
 		m.pause()
 		b.insist(standby.Order{Verb: standby.Switch})
 		for a.state.Role != pair.Standby {
-			require(b.state.Switch != 0, "the switch was given up")
+			require(b.state.SwitchAttempt != 0, "the switch was given up")
 			m.sleep(time.Millisecond)
 		}
 		m.cut = true

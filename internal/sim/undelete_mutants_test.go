@@ -21,7 +21,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("lost-files", "a copy that has lost files is not used", logs, "size != about.Bytes", "size < 0")
 	f("restart", "kept logs survive a start", "partition/storage/dir.go", "!d.kept.find(p)", "true")
 	f("missed", "a broker that has missed the deletion keeps its log", set, "s.keepFound(d)", "")
-	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().Epoch+1)", "s.LastEpoch + 1")
+	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().FirstLeaderEpoch+1)", "s.LastEpoch + 1")
 	f("stale", "only the source is in the ISR", control, "[]kafka.BrokerID{s.Broker}", "append([]kafka.BrokerID{s.Broker}, without(replicas, s.Broker)...)")
 	f("empty-source", "a source never leads with an empty log", set, "!source.Missing && s.lacksKept", "false && !source.Missing && s.lacksKept")
 	f("configs", "the configs return with the topic", topic, "l.Configs = c.Entries", "")

@@ -32,9 +32,9 @@ func restoreCluster(r *restoring) (err error) {
 		return err
 	}
 	earlier := c.target.State.Restore
-	meansEarlier := earlier.Point == r.point.ID || !r.chosen && earlier.Cluster == r.point.Cluster
-	if meansEarlier && earlier.Finished != 0 && !c.target.Empty {
-		if earlier.Point != r.point.ID {
+	meansEarlier := earlier.PointID == r.point.ID || !r.chosen && earlier.SourceClusterID == r.point.Cluster
+	if meansEarlier && earlier.FinishedAt != 0 && !c.target.Empty {
+		if earlier.PointID != r.point.ID {
 			return c.refuse(standby.DescribeRestore(earlier)+" That restore has finished.",
 				"The store's newest point is another one, and was not restored. It needs a new, empty cluster.")
 		}
@@ -42,7 +42,7 @@ func restoreCluster(r *restoring) (err error) {
 		c.printNextSteps()
 		return nil
 	}
-	if meansEarlier && c.hasBegun() && earlier.Point != r.point.ID {
+	if meansEarlier && c.hasBegun() && earlier.PointID != r.point.ID {
 		err = c.loadBegunPoint()
 	}
 	if err == nil {
@@ -95,7 +95,7 @@ func (c *clusterRestore) hasBegun() bool { return c.target.State.Role == pair.Re
 
 // loadBegunPoint replaces the newest point with the one that the cluster has a part of.
 func (c *clusterRestore) loadBegunPoint() error {
-	id := c.target.State.Restore.Point
+	id := c.target.State.Restore.PointID
 	points, err := c.store.Points(c.ctx)
 	if err != nil {
 		return err

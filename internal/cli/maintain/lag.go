@@ -40,7 +40,7 @@ func lagCommand(m *maintenance) error {
 	}
 	var q lag.Query
 	if m.Has(group) {
-		q = lag.Query{Groups: []string{name}, Partitions: true}
+		q = lag.Query{Groups: []string{name}, WithPartitions: true}
 	}
 	if err := m.connect(); err != nil {
 		return err
@@ -58,7 +58,7 @@ func lagCommand(m *maintenance) error {
 		text, _ := json.MarshalIndent(r, "", "  ") // never fails for plain values
 		m.Env.Println(printableJSON(text))
 	} else {
-		m.printLag(r, q.Partitions)
+		m.printLag(r, q.WithPartitions)
 	}
 	if len(r.Incomplete) > 0 {
 		return tool.Exit(1)

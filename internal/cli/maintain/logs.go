@@ -17,7 +17,7 @@ import (
 
 // pairStatus returns what highwater standby status shows.
 func (m *maintenance) pairStatus(details bool) (*standby.Answer, error) {
-	return standby.AnswerOf(m.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus, Details: details}.Request()))
+	return standby.AnswerOf(m.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus, WithDetails: details}.Request()))
 }
 
 // connectToPrimary is connect, but refuses a standby. Kafka has no role, and a user may not be

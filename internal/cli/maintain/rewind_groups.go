@@ -80,14 +80,14 @@ func (r *rewinder) timeOfReceipt() (t time.Time, _ error) {
 		return t, fmt.Errorf("ask the cluster for its receipt: %w", err)
 	case a.Status.Receipt == nil:
 		return t, errors.New("this cluster has no receipt of a promotion")
-	case a.State.Filling:
+	case a.State.CopyIncomplete:
 		return t, errors.New("the copy was not complete at the promotion, so records of any age may be missing")
 	case a.Status.Cut != nil && a.Status.Doubts == nil:
 		return t, errRewound
 	}
 	oldest := a.State.Promotion.Time
 	for _, l := range a.Status.Receipt {
-		oldest = min(oldest, l.Complete)
+		oldest = min(oldest, l.CaughtUpAt)
 	}
 	return time.UnixMilli(oldest), nil
 }

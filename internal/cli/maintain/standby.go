@@ -75,19 +75,19 @@ func standbyCommand(m *maintenance) error {
 	if len(m.Rest) != 1 || !slices.Contains(verbs, m.Rest[0]) {
 		return fmt.Errorf("name one of the commands %s; --help explains them", strings.Join(verbs, ", "))
 	}
-	t := &standbyTool{maintenance: m, order: standby.Order{Verb: m.Rest[0], Polls: m.Has(polls), Force: m.Has(m.force)}}
+	t := &standbyTool{maintenance: m, order: standby.Order{Verb: m.Rest[0], PollOffsets: m.Has(polls), Force: m.Has(m.force)}}
 	o := &t.order
 	names, err := t.Get(leaveOut)
 	o.LeaveOut = strings.Fields(strings.ReplaceAll(names, ",", " "))
-	err = cmp.Or(err, t.addresses(source, "--source", &o.Source), t.addresses(address, "--address", &o.Address))
+	err = cmp.Or(err, t.addresses(source, "--source", &o.SourceAddresses), t.addresses(address, "--address", &o.OwnAddresses))
 	switch {
 	case err != nil:
 		return err
 	case t.Has(leaveOut) && o.Verb != standby.Promote && o.Verb != standby.Detach:
 		return errors.New("--leave-out is only for promote and detach")
-	case o.Verb == standby.Follow && o.Source == nil:
+	case o.Verb == standby.Follow && o.SourceAddresses == nil:
 		return errors.New("name the cluster to copy with --source")
-	case o.Verb != standby.Follow && (o.Polls || o.Address != nil || o.Source != nil && o.Verb != standby.Rejoin):
+	case o.Verb != standby.Follow && (o.PollOffsets || o.OwnAddresses != nil || o.SourceAddresses != nil && o.Verb != standby.Rejoin):
 		return errors.New("--address and --poll-offsets are only for follow, and --source for follow and rejoin")
 	}
 	m.slowAnswers = true
@@ -159,7 +159,7 @@ func (t *standbyTool) send() (*standby.Answer, error) {
 	}
 	refused := p.Risks != nil && !t.order.Force
 	if !t.order.Confirmed || refused {
-		t.section("Plan for cluster "+a.Cluster+":", p.Steps)
+		t.section("Plan for cluster "+a.ClusterID+":", p.Steps)
 		for i, note := range p.Notes {
 			p.Notes[i] = tool.Printable(note) // clients choose the groups' names
 		}
@@ -200,24 +200,24 @@ func (t *standbyTool) change() error {
 		}
 		current := a.State.Version >= ordered
 		done = current && t.done(a)
-		givenUp := current && t.order.Verb == standby.Switch && a.State.Role == pair.Standby && a.State.Switch == 0
+		givenUp := current && t.order.Verb == standby.Switch && a.State.Role == pair.Standby && a.State.SwitchAttempt == 0
 		if !done && !explained && waited > fillPatience && a.Status.Problems != nil {
 			explained = true
 			t.section("Still waiting:", a.Status.Problems)
 		}
-		fills := a.Status.Filling && waited < fillPatience
-		tooLong := waited > standbyPatience && !a.State.Cutting() // that takes as long as the logs need
+		fills := a.Status.CopyIncomplete && waited < fillPatience
+		tooLong := waited > standbyPatience && !a.State.CutPending() // that takes as long as the logs need
 		return done && !fills || givenUp || tooLong, nil
 	})
 	if err != nil {
 		return err
 	}
 	details := t.order.Verb != standby.Switch && t.order.Verb != standby.Follow // details list every directory
-	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, Details: details}); err != nil {
+	if a, err = t.ask(standby.Query{Kind: standby.AskStatus, WithDetails: details}); err != nil {
 		return err
 	}
 	t.Env.Println(a.Status.Summary())
-	if a.Status.Filling {
+	if a.Status.CopyIncomplete {
 		t.Env.Println(a.Status.Loss())
 	}
 	if !done {
@@ -241,7 +241,7 @@ func (t *standbyTool) change() error {
 func (t *standbyTool) done(a *standby.Answer) bool {
 	switch t.order.Verb {
 	case standby.Follow, standby.Rejoin:
-		return a.State.Role == pair.Standby && a.State.Synced > 0 && a.Status.Rewinding == 0
+		return a.State.Role == pair.Standby && a.State.CopiedMetadataOffset > 0 && a.Status.Rewinding == 0
 	case standby.Detach:
 		return a.State.Role == pair.None
 	}

@@ -17,16 +17,16 @@ func TestKnownLossNeedsEvidence(t *testing.T) {
 		if err := m.Parse(); err != nil {
 			t.Fatal(err)
 		}
-		status := &standby.Status{Receipt: []standby.Line{{Name: "orders-0", Fork: fork}}, Lacking: lacking}
+		status := &standby.Status{Receipt: []standby.ReceiptLine{{Name: "orders-0", Fork: fork}}, MissingTopics: lacking}
 		(&standbyTool{maintenance: m}).printReceipt(&standby.Answer{Status: status})
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the receipt lacks %q:\n%s", want, &out)
 		}
 	}
-	f(pair.Fork{End: 5, SourceEnd: 5}, "Known loss: 0 records.")
-	f(pair.Fork{End: 5, SourceEnd: 5, Damaged: true}, "Known loss: the damaged or missing records of orders-0")
-	f(pair.Fork{End: 5, SourceEnd: -1}, "Known loss: an unknown number of records in orders-0.")
-	f(pair.Fork{End: 5, SourceEnd: 5, Incomplete: true}, "Known loss: an unknown number of records in orders-0.")
-	f(pair.Fork{End: 5, SourceEnd: 7, Incomplete: true}, "The copy of orders-0 was not complete.")
-	f(pair.Fork{End: 5, SourceEnd: 7}, "Known loss: 2 records, and an unknown number of records in tiered.", "tiered")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: 5}, "Known loss: 0 records.")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: 5, Damaged: true}, "Known loss: the damaged or missing records of orders-0")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: -1}, "Known loss: an unknown number of records in orders-0.")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: 5, Incomplete: true}, "Known loss: an unknown number of records in orders-0.")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: 7, Incomplete: true}, "The copy of orders-0 was not complete.")
+	f(pair.Fork{EndOffset: 5, SourceHighWatermark: 7}, "Known loss: 2 records, and an unknown number of records in tiered.", "tiered")
 }

@@ -276,8 +276,8 @@ func (t *tieredTool) askIfRestored() error {
 		t.Env.Errorf("The user lacks Describe on the cluster. If this cluster was restored from a backup, the output may include segments of the original.")
 		return nil
 	}
-	if err == nil && a.State.Restore.Finished != 0 {
-		t.restored = a.Cluster
+	if err == nil && a.State.Restore.FinishedAt != 0 {
+		t.restored = a.ClusterID
 	}
 	return err
 }

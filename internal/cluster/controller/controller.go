@@ -462,7 +462,7 @@ func (c *Controller) partitionRecord(topic kafka.TopicID, id int32, replicas, is
 	r.PartitionID, r.TopicID = id, topic
 	r.Replicas, r.ISR = kafka.Int32s(replicas), kafka.Int32s(isr)
 	r.RemovingReplicas, r.AddingReplicas = []int32{}, []int32{}
-	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(c.leaderRacks.Order(isr)[0]), int8(metadata.Recovered), int32(c.pairing.state().Epoch), 0
+	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(c.leaderRacks.Order(isr)[0]), int8(metadata.Recovered), int32(c.pairing.state().FirstLeaderEpoch), 0
 	if c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		r.Directories = make([]kafka.DirectoryID, len(replicas))
 		for i, b := range replicas {

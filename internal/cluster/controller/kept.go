@@ -235,7 +235,7 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 		}
 		// In a pair, the other cluster may have any epoch of an earlier term. The term's first one
 		// would make the partition look new to the standby.
-		epoch := max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().Epoch+1)
+		epoch := max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().FirstLeaderEpoch+1)
 		records = append(records, k.partitionRecord(t.ID, int32(i), p, s, epoch))
 		if !s.Complete {
 			incomplete++

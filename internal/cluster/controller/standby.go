@@ -126,7 +126,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 	case *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.AlterClientQuotasRequest:
 		copied = true
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
-		isCopy := func(user string) bool { return !s.Kafka && !slices.Contains(s.OwnUsers, user) }
+		isCopy := func(user string) bool { return !s.PeerIsKafka && !slices.Contains(s.OwnUsers, user) }
 		for _, u := range q.Upsertions {
 			copied = copied || isCopy(u.Name)
 		}
@@ -157,7 +157,7 @@ func (p *pairing) checkTier(res metadata.Resource, ch configChange) error {
 
 func (p *pairing) checkConfig(res metadata.Resource, ch configChange) error {
 	s, key := p.state(), ch.name
-	ownGroups := s.Kafka && (res.Type == metadata.ResourceGroup || res.Type == metadata.ResourceClientMetrics)
+	ownGroups := s.PeerIsKafka && (res.Type == metadata.ResourceGroup || res.Type == metadata.ResourceClientMetrics)
 	switch {
 	case strings.HasPrefix(key, pair.Prefix):
 		return kerr.InvalidConfig.With("%s can't be set this way. Use highwater standby.", key)
@@ -175,15 +175,15 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 		return res, standby.ErrChanged
 	}
 	s.StoresLists = true
-	if command.OnlyThrough {
-		if late := s.Through.Kept < p.state().Through.Kept; !late {
+	if command.OnlyProgress {
+		if late := s.Progress.EarliestCut < p.state().Progress.EarliestCut; !late {
 			res.Records = appendConfigs(nil, s.Record())
 		}
 		return res, nil
 	}
 	s.Version++
-	if command.Release {
-		s.Released = p.c.next
+	if command.ConfirmPrimary {
+		s.ConfirmedOffset = p.c.next
 	}
 	if s.Role == pair.Standby && p.state().Role != pair.Standby {
 		res.Records = p.c.keeper.stopTracking()
@@ -193,18 +193,18 @@ func (p *pairing) run(x *Context, command *standby.Command) (res Result, err err
 		err = standby.CheckEmpty(img) // a client may have created a topic since the plan
 	case was == pair.Restoring && s.Role == pair.None && command.Catalog != nil:
 		err = errors.Join(p.raiseEpochs(command, &res), p.copyCatalog(x, command, &res))
-		s.Promotion.Epoch = s.Epoch
+		s.Promotion.FirstLeaderEpoch = s.FirstLeaderEpoch
 	case command.Catalog != nil:
 		err = p.copyCatalog(x, command, &res)
 	default:
 		err = p.raiseEpochs(command, &res)
 	}
-	if s.FirstProducer > max(img.NextProducerID(), 0) {
-		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducer}, 0})
+	if s.FirstProducerID > max(img.NextProducerID(), 0) {
+		res.Records = append(res.Records, Record{&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.FirstProducerID}, 0})
 	}
 	res.Records = appendConfigs(res.Records, s.WriteValues(img, command.Lists())...)
-	if command.Why != "" {
-		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Why}})
+	if command.Reason != "" {
+		res.Notices = append(res.Notices, Notice{"changed the state of the pair", []any{"role", standby.RoleName(s.Role), "term", s.Term, "reason", command.Reason}})
 	}
 	if err != nil {
 		return res, err
@@ -233,32 +233,32 @@ func (p *pairing) rehearse(records []Record) (err error) {
 
 func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 	img, s := p.c.Image(), command.State
-	if command.Step > 0 {
+	if command.EpochStep > 0 {
 		for t := range img.Topics() {
 			for _, q := range t.Partitions() {
-				s.Epoch = max(s.Epoch, q.LeaderEpoch)
+				s.FirstLeaderEpoch = max(s.FirstLeaderEpoch, q.LeaderEpoch)
 			}
 		}
-		if s.Epoch > math.MaxInt32-2*command.Step {
+		if s.FirstLeaderEpoch > math.MaxInt32-2*command.EpochStep {
 			return errors.New("the leader epochs are used up")
 		}
-		s.Epoch += command.Step
+		s.FirstLeaderEpoch += command.EpochStep
 		if s.Role == pair.Promoting {
-			s.Promotion.Epoch = s.Epoch
+			s.Promotion.FirstLeaderEpoch = s.FirstLeaderEpoch
 		}
 	}
 	resigned := map[kafka.TopicIDPartition]kafka.LeaderEpoch{}
 	for _, r := range command.Resigned {
-		resigned[r.TopicIDPartition] = r.Epoch
+		resigned[r.TopicIDPartition] = r.LeaderEpoch
 	}
 	for t := range img.Topics() {
 		for n, q := range t.Partitions() {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
 			epoch, ok := resigned[id]
 			leaderResigned := ok && epoch == q.LeaderEpoch
-			if command.Step > 0 {
-				res.Records = append(res.Records, p.c.withEpoch(id, s.Epoch))
-			} else if q.Leader != kafka.NoBroker && (command.Renew || leaderResigned) {
+			if command.EpochStep > 0 {
+				res.Records = append(res.Records, p.c.withEpoch(id, s.FirstLeaderEpoch))
+			} else if q.Leader != kafka.NoBroker && (command.BumpEpochs || leaderResigned) {
 				res.Records = append(res.Records, p.c.nextLeaderEpoch(id, q.Leader))
 			}
 		}
@@ -271,10 +271,10 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 	d := standby.Diff(img, *p.state(), command.Catalog)
 	if internal := d.Internal(); internal != nil {
 		d, res.Atomic = internal, true
-	} else if i := slices.IndexFunc(d.Grow, p.revives); i >= 0 {
-		return p.revive(d.Grow[i], d.Only(d.Grow[i].Name), command, x, res)
+	} else if i := slices.IndexFunc(d.GrowTopics, p.revives); i >= 0 {
+		return p.revive(d.GrowTopics[i], d.Only(d.GrowTopics[i].Name), command, x, res)
 	}
-	for _, t := range d.Remove {
+	for _, t := range d.RemoveTopics {
 		if p.state().Role == pair.Restoring { // it may be incomplete, so undelete must not bring it back
 			res.Records = append(res.Records, c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
 		} else {
@@ -282,7 +282,7 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 		}
 	}
 	var partitions []Record // they follow the configs, so that no log begins without them
-	for _, t := range d.Grow {
+	for _, t := range d.GrowTopics {
 		have := 0
 		earlier, wasKept := kept.Get(img, t.ID)
 		if own := img.TopicByID(t.ID); own != nil {
@@ -296,7 +296,7 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 			res.Records = append(res.Records, c.version(&schema.TopicRecord{Name: t.Name, TopicID: t.ID}))
 		}
 		place := newPlacer(c.opt.Rand, c.usableBrokers())
-		wanted := cmp.Or(command.Factor, max(t.Factor, int(c.opt.DefaultReplicationFactor)))
+		wanted := cmp.Or(command.ReplicationFactor, max(t.Factor, int(c.opt.DefaultReplicationFactor)))
 		factor := max(1, min(wanted, place.total))
 		added, err := c.place(nil, t.ID, int32(have), len(t.Leaders)-have, factor, place)
 		if err != nil {
@@ -314,8 +314,8 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 		}
 		res.Records = append(res.Records, Record{r, 0})
 	}
-	for _, r := range d.Raise {
-		partitions = append(partitions, p.c.withEpoch(r.TopicIDPartition, r.Epoch))
+	for _, r := range d.RaiseEpochs {
+		partitions = append(partitions, p.c.withEpoch(r.TopicIDPartition, r.LeaderEpoch))
 	}
 	res.Records = slices.Concat(res.Records, partitions, c.clearELRs(res.Records))
 	return nil
@@ -354,7 +354,7 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 		sources[i].Complete = true // or a leader would abort what the source or a cut commits
 	}
 	if entry.AtLeast == kept.ForGood { // only this cluster may have some of its records
-		command.State.Doubted = max(x.Now.UnixMilli(), command.State.Complete+1)
+		command.State.MayHaveDivergedAt = max(x.Now.UnixMilli(), command.State.CaughtUpAt+1)
 	}
 	entry.Restoring, entry.Untracked, layout.Sources = true, false, sources
 	res.Records, res.Atomic = appendConfigs(records, entry.Write(layout)...), true
@@ -388,7 +388,7 @@ func (p *pairing) keep(x *Context, t *metadata.Topic, res *Result) {
 	}
 	k, layout := kept.Of(img, t, x.Now.UnixMilli())
 	k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds()
-	if p.state().Synced == 0 {
+	if p.state().CopiedMetadataOffset == 0 {
 		k.AtLeast = kept.ForGood
 	}
 	res.Records = append(appendConfigs(res.Records, k.Write(layout)...), p.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))

@@ -20,9 +20,9 @@ func TestListsChangeWithTheState(t *testing.T) {
 		if len(sizes) == 0 {
 			return
 		}
-		forks, version := slices.Repeat([]pair.Fork{{End: int64(len(sizes))}}, sizes[0]), pair.Of(img).Version
+		forks, version := slices.Repeat([]pair.Fork{{EndOffset: int64(len(sizes))}}, sizes[0]), pair.Of(img).Version
 		c := New(Options{Rand: newRand(1)}, img, 1, img.Provenance().Offset+1, time.Time{})
-		res, err := c.pairing.run(new(Context), &standby.Command{State: &pair.State{Version: version}, Rewinds: forks, Reached: forks})
+		res, err := c.pairing.run(new(Context), &standby.Command{State: &pair.State{Version: version}, Rewinds: forks, ReachedEnds: forks})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestListsChangeWithTheState(t *testing.T) {
 			if img, _ = d.Apply(); pair.Of(img).Version != version || i == len(res.Records)-1 {
 				want = forks
 			}
-			for _, l := range []pair.List{pair.Rewinds, standby.Reached} {
+			for _, l := range []pair.List{pair.Rewinds, standby.ReachedEnds} {
 				if got := l.Read(img); !slices.Equal(got, want) {
 					t.Fatalf("after %d of %d records, %s has %d forks, want %d", i+1, len(res.Records), l, len(got), len(want))
 				}

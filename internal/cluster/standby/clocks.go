@@ -13,25 +13,30 @@ import (
 // A cut compares times in the source's records with the times of fetches. So a standby reads the
 // clocks of the source's brokers, and doesn't rely on its own being right.
 
-// Lead says how far a clock is ahead of this broker's, in milliseconds. A round trip lies between
-// its two ends.
-type Lead struct{ Least, Most int64 }
+// ClockSkew says how far a clock is ahead of this broker's, in milliseconds. A round trip lies
+// between its two ends.
+type ClockSkew struct {
+	Min int64
+	Max int64
+}
 
-// LeadOf returns the lead of a clock that has shown a time between a request and its response.
-func LeadOf(shown, sent, received int64) Lead { return Lead{shown - received - 1, shown - sent + 1} }
+// SkewOf returns the skew of a clock that has shown a time between a request and its response.
+func SkewOf(shown, sent, received int64) ClockSkew {
+	return ClockSkew{shown - received - 1, shown - sent + 1}
+}
 
 // drift is how far two clocks may move apart between two readings, in milliseconds.
 const drift = 2
 
-// Clocks has the lead of each of the source's brokers. It is immutable.
-type Clocks map[kafka.BrokerID]Lead
+// Clocks has the skew of each of the source's brokers. It is immutable.
+type Clocks map[kafka.BrokerID]ClockSkew
 
 // With returns the clocks after a reading. A slow response says little, so an earlier reading still
 // counts, unless one of the clocks was set since.
-func (c Clocks) With(id kafka.BrokerID, read Lead) Clocks {
+func (c Clocks) With(id kafka.BrokerID, read ClockSkew) Clocks {
 	if old, known := c[id]; known {
-		both := Lead{max(read.Least, old.Least-drift), min(read.Most, old.Most+drift)}
-		if both.Least <= both.Most {
+		both := ClockSkew{max(read.Min, old.Min-drift), min(read.Max, old.Max+drift)}
+		if both.Min <= both.Max {
 			read = both
 		}
 	}
@@ -41,14 +46,14 @@ func (c Clocks) With(id kafka.BrokerID, read Lead) Clocks {
 	return next
 }
 
-// Range returns a lead that includes those of all brokers. Without a reading, it is zero.
-func (c Clocks) Range() Lead {
+// Range returns a skew that includes those of all brokers. Without a reading, it is zero.
+func (c Clocks) Range() ClockSkew {
 	if len(c) == 0 {
-		return Lead{}
+		return ClockSkew{}
 	}
-	all := Lead{math.MaxInt64, math.MinInt64}
+	all := ClockSkew{math.MaxInt64, math.MinInt64}
 	for _, l := range c { // in any order
-		all = Lead{min(all.Least, l.Least), max(all.Most, l.Most)}
+		all = ClockSkew{min(all.Min, l.Min), max(all.Max, l.Max)}
 	}
 	return all
 }
@@ -57,7 +62,7 @@ func (c Clocks) Range() Lead {
 func (c Clocks) Spread() (spread int64) {
 	for _, a := range c { // in any order
 		for _, b := range c { // in any order
-			spread = max(spread, a.Least-b.Most)
+			spread = max(spread, a.Min-b.Max)
 		}
 	}
 	return spread
@@ -71,24 +76,24 @@ func (v *View) clockWarning() (out []string) {
 	return out
 }
 
-// Stampings has the last answer of each of the source's brokers. It is immutable.
-type Stampings map[kafka.BrokerID]pair.Stamping
+// MarkerTimes has the last answer of each of the source's brokers. It is immutable.
+type MarkerTimes map[kafka.BrokerID]pair.MarkerTime
 
 // After returns the answers after a round that has asked all brokers. One that is silent keeps its
 // last answer, because its markers are still in the logs.
-func (s Stampings) After(brokers []describe.Broker, answers []pair.Stamping) Stampings {
-	next := Stampings{}
+func (s MarkerTimes) After(brokers []describe.Broker, answers []pair.MarkerTime) MarkerTimes {
+	next := MarkerTimes{}
 	for i, b := range brokers {
 		next[b.ID] = cmp.Or(answers[i], s[b.ID])
 	}
 	return next
 }
 
-// sourceStamping returns pair.Through.Stamping. The stored value stands in for each broker that has
-// not answered since this one started.
-func (v *View) sourceStamping() (all pair.Stamping) {
-	stored := v.State.Through.Stamping
-	for _, s := range v.Stampings { // in any order
+// sourceMarkerTime returns pair.CopyProgress.MarkerTime. The stored value stands in for each broker
+// that has not answered since this one started.
+func (v *View) sourceMarkerTime() (all pair.MarkerTime) {
+	stored := v.State.Progress.MarkerTime
+	for _, s := range v.MarkerTimes { // in any order
 		all = max(all, cmp.Or(s, stored))
 	}
 	return cmp.Or(all, stored)

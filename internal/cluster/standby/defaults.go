@@ -18,7 +18,7 @@ const policyKey = "log.cleanup.policy"
 
 // compared returns the defaults of both clusters, as they are once the configs have been copied.
 func compared(v *View, c *describe.Catalog) (own, source defaults) {
-	own = defaultsOf(v.Image, v.Static)
+	own = defaultsOf(v.Image, v.StaticConfig)
 	for _, of := range c.Configs {
 		for _, e := range of.Entries {
 			if of.Resource == describe.ClusterDefaults && Copied(of.Resource, e.Name) {
@@ -42,13 +42,13 @@ func (d defaults) compactsTopic(c *metadata.Config) bool {
 
 // MayCompact is false on a standby, unless its source is known to compact the topic too.
 func MayCompact(img *metadata.Image, s pair.State, topic string) bool {
-	return s.Role != pair.Standby || defaults(s.Defaults).compactsTopic(img.Config(topicResource(topic)))
+	return s.Role != pair.Standby || defaults(s.SourceDefaults).compactsTopic(img.Config(topicResource(topic)))
 }
 
 // compactedOnlyHere returns the topics from which a former primary may have removed records that
 // the new one keeps.
 func compactedOnlyHere(v *View) map[string]bool {
-	c, own, only := v.Peer.Catalog, defaults(defaultsOf(v.Image, v.Static)), map[string]bool{}
+	c, own, only := v.Peer.Catalog, defaults(defaultsOf(v.Image, v.StaticConfig)), map[string]bool{}
 	configs := map[metadata.Resource]*metadata.Config{}
 	for _, of := range c.Configs {
 		configs[of.Resource] = &of

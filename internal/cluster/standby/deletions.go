@@ -34,19 +34,19 @@ const (
 func MergeDeletions(lists ...[]pair.Deletion) (out []pair.Deletion) {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, func(a, b pair.Deletion) int {
-		return cmp.Or(cmp.Compare(a.Heard, b.Heard), cmp.Compare(b.Start, a.Start))
+		return cmp.Or(cmp.Compare(a.ObservedAt, b.ObservedAt), cmp.Compare(b.LogStartOffset, a.LogStartOffset))
 	})
 	for _, d := range all {
-		if len(out) == 0 || d.Start > out[len(out)-1].Start {
+		if len(out) == 0 || d.LogStartOffset > out[len(out)-1].LogStartOffset {
 			out = append(out, d)
 		}
 	}
 	for len(out) > maxDeletions {
 		// A cut is usually recent, so a delay weighs less for an old deletion. The first one stays,
 		// or the log would never follow.
-		newest := out[len(out)-1].Heard
+		newest := out[len(out)-1].ObservedAt
 		delay := func(i int) float64 {
-			return float64(out[i+1].Heard-out[i].Heard) / float64(newest-out[i+1].Heard+1000)
+			return float64(out[i+1].ObservedAt-out[i].ObservedAt) / float64(newest-out[i+1].ObservedAt+1000)
 		}
 		least := 1
 		for i := 2; i < len(out)-1; i++ {
@@ -73,7 +73,7 @@ func (v *View) held() (all, stored heldDeletions) {
 		switch {
 		case r.Deletions != nil:
 			all[r.TopicIDPartition] = r.Deletions
-		case r.Epoch != kafka.NoLeaderEpoch:
+		case r.LeaderEpoch != kafka.NoLeaderEpoch:
 			delete(all, r.TopicIDPartition)
 		}
 	}
@@ -81,19 +81,19 @@ func (v *View) held() (all, stored heldDeletions) {
 }
 
 // list never returns nil.
-func (h heldDeletions) list() []pair.Held {
-	out := make([]pair.Held, 0, len(h))
+func (h heldDeletions) list() []pair.PartitionDeletions {
+	out := make([]pair.PartitionDeletions, 0, len(h))
 	for id, deletions := range h { // in any order
-		out = append(out, pair.Held{TopicIDPartition: id, Deletions: deletions})
+		out = append(out, pair.PartitionDeletions{TopicIDPartition: id, Deletions: deletions})
 	}
-	slices.SortFunc(out, func(a, b pair.Held) int {
+	slices.SortFunc(out, func(a, b pair.PartitionDeletions) int {
 		return cmp.Or(a.TopicID.Compare(b.TopicID), cmp.Compare(a.Partition, b.Partition))
 	})
 	return out
 }
 
 // changedDeletions returns the next list, or nil if the stored one is current.
-func (v *View) changedDeletions() []pair.Held {
+func (v *View) changedDeletions() []pair.PartitionDeletions {
 	if all, stored := v.held(); v.Reports != nil && !maps.EqualFunc(all, stored, slices.Equal) {
 		return all.list()
 	}
@@ -102,7 +102,7 @@ func (v *View) changedDeletions() []pair.Held {
 
 // StoreDeletions returns the command that stores a standby's held deletions, or nil.
 func StoreDeletions(v *View) *Command {
-	if v.State.Role != pair.Standby || v.State.Switch != 0 {
+	if v.State.Role != pair.Standby || v.State.SwitchAttempt != 0 {
 		return nil
 	}
 	if list := v.changedDeletions(); list != nil {
@@ -116,10 +116,10 @@ func storeDeletionsIfDue(v *View) *Command {
 	count, heldForLong := 0, false
 	for _, r := range v.Reports {
 		count += len(r.Deletions)
-		heldForLong = heldForLong || r.Deletions != nil && v.sourceNow()-r.Deletions[0].Heard > ForSize(settleLimit, v.Image).Milliseconds()
+		heldForLong = heldForLong || r.Deletions != nil && v.sourceNow()-r.Deletions[0].ObservedAt > ScaleTimeout(settleLimit, v.Image).Milliseconds()
 	}
 	outdated := v.State.Lists[pair.Deletions].Count > 0
-	paused := v.Unchanged >= settleLimit+time.Duration(count)*perDeletion
+	paused := v.StateAge >= settleLimit+time.Duration(count)*perDeletion
 	if sourceLost := v.Peer == nil; sourceLost || paused && (heldForLong || outdated) {
 		return StoreDeletions(v)
 	}
@@ -137,11 +137,11 @@ func (v *View) decideDeletions(until int64) (decided heldDeletions, later []stri
 			name.Topic = "the deleted topic " + t.Name
 		}
 		for i, d := range h.Deletions {
-			if d.Heard <= until {
-				d.Heard = 0
+			if d.ObservedAt <= until {
+				d.ObservedAt = 0
 				decided[h.TopicIDPartition] = []pair.Deletion{d}
 			} else if i == len(h.Deletions)-1 {
-				later = append(later, fmt.Sprintf("%v below offset %d", name, d.Start))
+				later = append(later, fmt.Sprintf("%v below offset %d", name, d.LogStartOffset))
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func (v *View) starts(decided heldDeletions) map[string][]kafka.Offset {
 	all := map[string][]kafka.Offset{}
 	set := func(topic string, id kafka.TopicIDPartition, start kafka.Offset) {
 		for _, d := range decided[id] {
-			start = max(start, d.Start)
+			start = max(start, d.LogStartOffset)
 		}
 		if start > 0 {
 			missing := int(id.Partition) + 1 - len(all[topic])
@@ -163,9 +163,9 @@ func (v *View) starts(decided heldDeletions) map[string][]kafka.Offset {
 		}
 	}
 	for _, r := range v.Reports {
-		set(NameOf(v.Image, r.TopicIDPartition).Topic, r.TopicIDPartition, r.Start)
+		set(NameOf(v.Image, r.TopicIDPartition).Topic, r.TopicIDPartition, r.LogStartOffset)
 	}
-	for _, f := range v.Kept {
+	for _, f := range v.KeptTopics {
 		all[f.ID.String()] = []kafka.Offset{} // another topic may have its name
 		sources, _ := f.Plan()
 		for n, s := range sources {

@@ -17,24 +17,31 @@ const EpochMargin = 20
 
 // Changes bring a standby's metadata closer to its source's.
 type Changes struct {
-	// On a standby Remove comes alone, because it may free a name.
-	Remove []*metadata.Topic
-	Grow   []describe.Topic // topics that are missing, or lack partitions
-	Raise  []Report         // partitions, each with its new Epoch
+	// RemoveTopics has those that the source has deleted or renamed. On a standby they come alone,
+	// because they may free a name.
+	RemoveTopics []*metadata.Topic
+	// GrowTopics has the source's topics that are missing here, or lack partitions. The controller
+	// creates these.
+	GrowTopics []describe.Topic
+	// RaiseEpochs has the partitions whose leader epoch isn't above the source's, each with its new
+	// LeaderEpoch. They copy nothing until they have it.
+	RaiseEpochs []Report
 	// Records has all other changes. The ACLs in it have no IDs yet.
 	Records []schema.Record
 }
 
 // Empty reports whether the metadata has been copied.
-func (d *Changes) Empty() bool { return len(d.Remove)+len(d.Grow)+len(d.Raise)+len(d.Records) == 0 }
+func (d *Changes) Empty() bool {
+	return len(d.RemoveTopics)+len(d.GrowTopics)+len(d.RaiseEpochs)+len(d.Records) == 0
+}
 
 // Diff compares a standby with its source.
 func Diff(img *metadata.Image, s pair.State, c *describe.Catalog) *Changes {
 	if s.Role == pair.Restoring {
 		return diffForRestore(img, s, c)
 	}
-	d := &Changes{Remove: topicsToRemove(img, s, c)}
-	if d.Remove != nil {
+	d := &Changes{RemoveTopics: topicsToRemove(img, s, c)}
+	if d.RemoveTopics != nil {
 		return d
 	}
 	copied := map[string]bool{}
@@ -67,7 +74,7 @@ func topicsToRemove(img *metadata.Image, s pair.State, c *describe.Catalog) (out
 		source := topics[t.ID]
 		gone := source == nil && !c.Recovered && (!c.Kafka || deleted[t.ID])
 		// The first changes keep a topic for good. After the hold it would be kept only for a day.
-		forGood := source == nil && c.Recovered && s.Synced == 0
+		forGood := source == nil && c.Recovered && s.CopiedMetadataOffset == 0
 		obsolete := (gone || forGood) && !describe.Local(t.Name)
 		renamed := source != nil && source.Name != t.Name
 		if obsolete || renamed {
@@ -80,7 +87,7 @@ func topicsToRemove(img *metadata.Image, s pair.State, c *describe.Catalog) (out
 // Internal returns only the changes that create the coordinators' topics, or nil. They must be in
 // one batch, because a broker spreads groups over the partitions that it sees first.
 func (d *Changes) Internal() *Changes {
-	if internal := d.about(kafka.IsInternalTopic); len(internal.Grow) > 0 {
+	if internal := d.about(kafka.IsInternalTopic); len(internal.GrowTopics) > 0 {
 		return internal
 	}
 	return nil
@@ -92,8 +99,8 @@ func (d *Changes) Only(name string) *Changes {
 }
 
 func (d *Changes) about(wanted func(topic string) bool) *Changes {
-	grow := slices.DeleteFunc(slices.Clone(d.Grow), func(t describe.Topic) bool { return !wanted(t.Name) })
-	return &Changes{Grow: grow, Records: slices.DeleteFunc(slices.Clone(d.Records), func(r schema.Record) bool {
+	grow := slices.DeleteFunc(slices.Clone(d.GrowTopics), func(t describe.Topic) bool { return !wanted(t.Name) })
+	return &Changes{GrowTopics: grow, Records: slices.DeleteFunc(slices.Clone(d.Records), func(r schema.Record) bool {
 		c, ok := r.(*schema.ConfigRecord)
 		return !ok || c.ResourceType != int8(metadata.ResourceTopic) || !wanted(c.ResourceName)
 	})}
@@ -101,16 +108,16 @@ func (d *Changes) about(wanted func(topic string) bool) *Changes {
 
 func (d *Changes) topic(own *metadata.Topic, t describe.Topic) {
 	if own == nil || own.Len() < len(t.Leaders) {
-		d.Grow = append(d.Grow, t)
+		d.GrowTopics = append(d.GrowTopics, t)
 	}
 	if own == nil {
 		return
 	}
 	for n, p := range own.Partitions() {
 		if int(n) < len(t.Leaders) && p.LeaderEpoch <= t.Leaders[n].Epoch {
-			r := Report{Epoch: t.Leaders[n].Epoch + EpochMargin}
+			r := Report{LeaderEpoch: t.Leaders[n].Epoch + EpochMargin}
 			r.TopicID, r.Partition = t.ID, n
-			d.Raise = append(d.Raise, r)
+			d.RaiseEpochs = append(d.RaiseEpochs, r)
 		}
 	}
 }

@@ -7,7 +7,7 @@
 // next.go has the steps that follow by themselves, orders.go those that a person asks for, and
 // diff.go the copy of the metadata. incomplete.go, deletions.go and kept.go have what a promotion
 // must know about copies that begin again, deleted records and deleted topics.
-// docs/contributors/decisions has the reasons.
+// docs/contributors/decisions has the reasons, and package pair explains the terms.
 //
 // A cluster that is restored from a backup is like a standby without a peer; see restore.go.
 package standby

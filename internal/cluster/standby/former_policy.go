@@ -61,7 +61,7 @@ func NotePolicy(img *metadata.Image, changes []*schema.ConfigRecord, now int64) 
 // compactionEndedAfter returns a function that reports whether a topic that is no longer compacted
 // may have been after a fork.
 func compactionEndedAfter(v *View) func(topic string, f pair.Fork) bool {
-	own := defaults(defaultsOf(v.Image, v.Static))
+	own := defaults(defaultsOf(v.Image, v.StaticConfig))
 	return func(topic string, f pair.Fork) bool {
 		config := v.Image.Config(topicResource(topic))
 		if own.compactsTopic(config) {
@@ -69,11 +69,11 @@ func compactionEndedAfter(v *View) func(topic string, f pair.Fork) bool {
 		}
 		noted := func(key string) bool {
 			until, ok := v.Image.ConfigValue(pair.Resource, key)
-			return ok && millis(until) >= f.Complete-cutMargin.Milliseconds()
+			return ok && millis(until) >= f.CaughtUpAt-cutMargin.Milliseconds()
 		}
 		_, hasOwnPolicy := config.Get(topicPolicyKey)
 		inherited := !hasOwnPolicy || noted(wasUnset+topic)
-		fileCompacted := noted(wasUnset) && defaults(v.Static).compacts()
+		fileCompacted := noted(wasUnset) && defaults(v.StaticConfig).compacts()
 		defaultCompacted := own.compacts() || noted(wasCompact) || fileCompacted
 		return noted(wasCompact+topic) || inherited && defaultCompacted
 	}

@@ -22,11 +22,11 @@ func TestCompactionEndedAfter(t *testing.T) {
 			}
 			img, _ = d.Apply()
 		}
-		ended := compactionEndedAfter(&View{Image: img, Static: map[string]string{policyKey: inFile}})
-		if got := ended("orders", pair.Fork{Complete: noon}); got != want {
+		ended := compactionEndedAfter(&View{Image: img, StaticConfig: map[string]string{policyKey: inFile}})
+		if got := ended("orders", pair.Fork{CaughtUpAt: noon}); got != want {
 			t.Errorf("got %t, want %t", got, want)
 		}
-		if ended("orders", pair.Fork{Complete: noon + 2*cutMargin.Milliseconds()}) {
+		if ended("orders", pair.Fork{CaughtUpAt: noon + 2*cutMargin.Milliseconds()}) {
 			t.Error("a change long before the fork counts")
 		}
 	}

@@ -13,48 +13,50 @@ import (
 // copy. Its metadata offset shows that only until it has grown back. But its brokers have then
 // registered at offsets where the standby has seen other processes.
 
-// Process is a broker's registration. Its epoch is a metadata offset.
-type Process struct {
-	Epoch kafka.BrokerEpoch
-	ID    uint32
+// Registration identifies one process of a broker.
+type Registration struct {
+	// BrokerEpoch is the metadata offset of the registration.
+	BrokerEpoch kafka.BrokerEpoch `json:"Epoch"`
+	// Incarnation is a checksum of the incarnation ID, which is new at each start.
+	Incarnation uint32 `json:"ID"`
 }
 
-// Processes returns the registrations of a cluster.
-func Processes(img *metadata.Image) (all []Process) {
+// Registrations returns the registrations of a cluster.
+func Registrations(img *metadata.Image) (all []Registration) {
 	for b := range img.Brokers() {
-		all = append(all, Process{b.Epoch, crc32.ChecksumIEEE(b.Incarnation[:])})
+		all = append(all, Registration{b.Epoch, crc32.ChecksumIEEE(b.Incarnation[:])})
 	}
 	return all
 }
 
-// Course says how metadata relates to an earlier mark.
-type Course int8
+// Lineage says how metadata relates to an earlier checkpoint.
+type Lineage int8
 
-// The courses, from good to bad.
+// The lineages, from good to bad.
 const (
-	Continues Course = iota
-	Behind           // the broker may just be late
-	Forked
+	SameHistory     Lineage = iota // it contains the checkpoint
+	OlderHistory                   // it ends before the checkpoint; the broker may just be late
+	DivergedHistory                // the source was started from older files
 )
 
-// CourseOf compares the metadata at an offset with a mark.
-func CourseOf(offset kafka.Offset, processes []Process, m pair.Mark) Course {
+// LineageOf compares the metadata at an offset with a checkpoint.
+func LineageOf(offset kafka.Offset, processes []Registration, m pair.MetadataCheckpoint) Lineage {
 	if offset < m.Offset {
-		return Behind
+		return OlderHistory
 	}
 	for _, p := range processes {
-		if kafka.Offset(p.Epoch) < m.Offset && !slices.Contains(m.Processes, p.ID) {
-			return Forked
+		if kafka.Offset(p.BrokerEpoch) < m.Offset && !slices.Contains(m.Incarnations, p.Incarnation) {
+			return DivergedHistory
 		}
 	}
-	return Continues
+	return SameHistory
 }
 
-// Mark returns the point of an answer in the history that a standby follows.
-func (a *Answer) Mark(s pair.State) pair.Mark {
-	m := pair.Mark{Since: s.Source.Since, Offset: a.Newest}
-	for _, p := range a.Processes {
-		m.Processes = append(m.Processes, p.ID)
+// Checkpoint returns the point of an answer in the history that a standby follows.
+func (a *Answer) Checkpoint(s pair.State) pair.MetadataCheckpoint {
+	m := pair.MetadataCheckpoint{SinceVersion: s.SourceCheckpoint.SinceVersion, Offset: a.MaxMetadataOffset}
+	for _, p := range a.Registrations {
+		m.Incarnations = append(m.Incarnations, p.Incarnation)
 	}
 	return m
 }
@@ -62,23 +64,23 @@ func (a *Answer) Mark(s pair.State) pair.Mark {
 // Confirms reports whether a peer's answer lets the primary with this metadata serve.
 func (a *Answer) Confirms(img *metadata.Image, s pair.State) bool {
 	switch {
-	case a.State.Pair != s.Pair:
+	case a.State.PairID != s.PairID:
 		return false
 	case a.State.Role != pair.Standby:
 		return true
 	}
-	return !a.State.Halted && CourseOf(img.Provenance().Offset, Processes(img), a.Followed) == Continues
+	return !a.State.SourceDiverged && LineageOf(img.Provenance().Offset, Registrations(img), a.SourceCheckpoint) == SameHistory
 }
 
 // forgetSource makes a standby accept any history of its source.
 func forgetSource(s *pair.State) {
-	s.Synced, s.Halted, s.Source = 0, false, pair.Mark{Since: s.Version + 1}
+	s.CopiedMetadataOffset, s.SourceDiverged, s.SourceCheckpoint = 0, false, pair.MetadataCheckpoint{SinceVersion: s.Version + 1}
 }
 
 // wentBack reports whether a standby's source may have less than the copy.
 func (v *View) wentBack() bool {
-	otherHistory := v.Peer != nil && v.Peer.Course != Continues
-	return v.State.Role == pair.Standby && (v.State.Halted || otherHistory)
+	otherHistory := v.Peer != nil && v.Peer.Lineage != SameHistory
+	return v.State.Role == pair.Standby && (v.State.SourceDiverged || otherHistory)
 }
 
 const (

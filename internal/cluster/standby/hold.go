@@ -16,8 +16,8 @@ const holdKey = "highwater.recovery.hold.deletions"
 // SharedHoldKey is set in pair.Resource if the hold ends with the source's.
 const SharedHoldKey = pair.Prefix + "shared.hold"
 
-// Holds reports whether a cluster holds deletions.
-func Holds(img *metadata.Image) bool { return hasFlag(img, describe.ClusterDefaults, holdKey) }
+// HoldsDeletions reports whether a cluster holds deletions.
+func HoldsDeletions(img *metadata.Image) bool { return hasFlag(img, describe.ClusterDefaults, holdKey) }
 
 // beginHold must precede the source's configs, because the records may span batches.
 func (d *Changes) beginHold(img *metadata.Image, c *describe.Catalog) {

@@ -1,11 +1,12 @@
 package standby
 
-// The times in pair.Through say that a copy lacks only newer records. That isn't true for a copy
-// that begins again, so such a copy is incomplete until it has caught up. There are three signs:
+// The times in pair.CopyProgress say that a copy lacks only newer records. That isn't true for a
+// copy that begins again, so such a copy is incomplete until it has caught up. There are three
+// signs:
 //
 //  1. The source has a partition that this cluster lacks, and it isn't known to be new.
 //  2. A leader copies into an empty log, which wasn't complete at that offset.
-//  3. A log ends below its entry in Reached, or below an end that it had synced.
+//  3. A log ends below its entry in ReachedEnds, or below an end that it had synced.
 //
 // The last two vanish as the log grows or its leader stops, and the first with the source. So they
 // are written down, the first before the partition is created.
@@ -30,15 +31,18 @@ const perEntry = time.Millisecond
 
 // Incomplete says where a standby may lack records of any age.
 type Incomplete struct {
-	// Partitions has the copies that have begun again, or will. Fork.Complete is when that was
-	// noted.
+	// Partitions has the copies that have begun again, or will. Fork.CaughtUpAt is when that was
+	// noted, and an entry goes once its leader has caught up after that. Until then a promotion
+	// needs --force.
 	Partitions []pair.Fork `json:"Partitions,omitempty"`
-	Lacking
+	MissingTopics
 }
 
-// Lacking has the names of the source's topics that are not copied.
-type Lacking struct {
-	Absent []string `json:"Absent,omitempty"` // some partitions have not been created here
+// MissingTopics has the names of the source's topics that are not copied.
+type MissingTopics struct {
+	// Absent topics have partitions that have not been created here.
+	Absent []string `json:"Absent,omitempty"`
+	// Tiered topics use tiered storage, and are never copied.
 	Tiered []string `json:"Tiered,omitempty"`
 }
 
@@ -50,15 +54,15 @@ func IncompleteOf(img *metadata.Image) (in Incomplete) {
 
 func (in *Incomplete) empty() bool { return len(in.Partitions)+len(in.Absent)+len(in.Tiered) == 0 }
 
-// MarkIncomplete sets Fork.Incomplete, and Shrunk.
+// MarkIncomplete sets Fork.Incomplete, and Report.LostRecords.
 func MarkIncomplete(img *metadata.Image, reports []Report) {
-	markShrunk(img, reports)
+	markLostRecords(img, reports)
 	noted := pair.Index(IncompleteOf(img).Partitions)
 	for i := range reports {
 		r := &reports[i]
 		since, isNoted := noted[r.TopicIDPartition]
-		caughtUp := !r.Unfilled && r.Complete > since.Complete
-		r.Incomplete = r.Begun || r.Shrunk || isNoted && !caughtUp
+		caughtUp := !r.CatchingUp && r.CaughtUpAt > since.CaughtUpAt
+		r.Incomplete = r.BeganEmpty || r.LostRecords || isNoted && !caughtUp
 	}
 }
 
@@ -68,17 +72,17 @@ func (v *View) incomplete(stored Incomplete) (next Incomplete, fresh bool) {
 	note := func(id kafka.TopicIDPartition) {
 		f, isNoted := noted[id]
 		if !isNoted {
-			f, fresh = pair.Fork{TopicIDPartition: id, Complete: v.Now.UnixMilli()}, true
+			f, fresh = pair.Fork{TopicIDPartition: id, CaughtUpAt: v.Now.UnixMilli()}, true
 		}
 		next.Partitions = append(next.Partitions, f)
 	}
 	for _, r := range v.Reports {
-		if _, isNoted := noted[r.TopicIDPartition]; r.Incomplete && (isNoted || !v.State.Filling) {
+		if _, isNoted := noted[r.TopicIDPartition]; r.Incomplete && (isNoted || !v.State.CopyIncomplete) {
 			note(r.TopicIDPartition)
 		}
 	}
-	if !Feeds(v.Peer, v.State) || v.Peer.Oldest < v.State.Synced {
-		next.Lacking = stored.Lacking
+	if !MayCopyFrom(v.Peer, v.State) || v.Peer.MinMetadataOffset < v.State.CopiedMetadataOffset {
+		next.MissingTopics = stored.MissingTopics
 		for _, f := range stored.Partitions {
 			if !hasPartition(v.Image, f.TopicIDPartition) {
 				note(f.TopicIDPartition)
@@ -92,8 +96,8 @@ func (v *View) incomplete(stored Incomplete) (next Incomplete, fresh bool) {
 		for n := createdOf(v.Image, t); n < len(t.Leaders) && !t.Tiered; n++ {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
 			// A partition begins in the first epoch of its cluster's term, unless it is restored.
-			isNew := t.Leaders[n].Epoch == v.Peer.State.Epoch && !kept.Has(v.Image, t.ID)
-			if _, isNoted := noted[id]; isNoted || !isNew && !v.State.Filling {
+			isNew := t.Leaders[n].Epoch == v.Peer.State.FirstLeaderEpoch && !kept.Has(v.Image, t.ID)
+			if _, isNoted := noted[id]; isNoted || !isNew && !v.State.CopyIncomplete {
 				note(id)
 			}
 		}
@@ -117,8 +121,8 @@ func createdOf(img *metadata.Image, t describe.Topic) int {
 	return 0
 }
 
-// noteIncomplete returns the command that changes the list, or nil. State.Filling stands for all
-// partitions, so none is added meanwhile.
+// noteIncomplete returns the command that changes the list, or nil. State.CopyIncomplete stands for
+// all partitions, so none is added meanwhile.
 func noteIncomplete(v *View) *Command {
 	if v.Reports == nil {
 		return nil
@@ -126,24 +130,24 @@ func noteIncomplete(v *View) *Command {
 	stored := IncompleteOf(v.Image)
 	next, fresh := v.incomplete(stored)
 	shorter := len(next.Partitions) < len(stored.Partitions) || !slices.Equal(next.Absent, stored.Absent)
-	if fresh || shorter && v.Unchanged >= time.Duration(len(stored.Partitions))*perEntry {
+	if fresh || shorter && v.StateAge >= time.Duration(len(stored.Partitions))*perEntry {
 		return &Command{State: new(v.State), Incomplete: &next}
 	}
 	return nil
 }
 
 // lacking returns the topics that a promotion would lack, or serve in an old state.
-func (v *View) lacking() (l Lacking) {
+func (v *View) lacking() (l MissingTopics) {
 	stored := IncompleteOf(v.Image)
-	if v.Last == nil {
+	if v.LastCatalog == nil {
 		l.Tiered = stored.Tiered
 		if slices.ContainsFunc(stored.Partitions, func(f pair.Fork) bool { return !hasPartition(v.Image, f.TopicIDPartition) }) {
 			l.Absent = stored.Absent
 		}
 		return l
 	}
-	l.Tiered = v.Last.TieredTopics()
-	for _, t := range v.Last.Topics {
+	l.Tiered = v.LastCatalog.TieredTopics()
+	for _, t := range v.LastCatalog.Topics {
 		if !t.Tiered && createdOf(v.Image, t) < len(t.Leaders) {
 			l.Absent = append(l.Absent, t.Name)
 		}
@@ -154,10 +158,10 @@ func (v *View) lacking() (l Lacking) {
 // refilling returns the names of the copies that have begun again, or have yet to. Those that have
 // shrunk have a verdict.
 func (v *View) refilling() []string {
-	names := v.partitions(func(r Report) bool { return r.Incomplete && !r.Shrunk })
+	names := v.partitions(func(r Report) bool { return r.Incomplete && !r.LostRecords })
 	noted, absent := IncompleteOf(v.Image).Absent, v.lacking().Absent
 	for _, topic := range absent {
-		old := v.Last != nil && slices.ContainsFunc(v.Last.Topics, func(t describe.Topic) bool { return t.Name == topic && kept.Has(v.Image, t.ID) })
+		old := v.LastCatalog != nil && slices.ContainsFunc(v.LastCatalog.Topics, func(t describe.Topic) bool { return t.Name == topic && kept.Has(v.Image, t.ID) })
 		if old || slices.Contains(noted, topic) {
 			names = append(names, topic)
 		}

@@ -30,13 +30,13 @@ func commit(t *testing.T, v *View, c *Command) {
 
 // hear lets a standby see a source with its own topics, and some more.
 func hear(v *View, more ...describe.Topic) {
-	v.Last = CatalogOf(v.Image, nil)
-	v.Last.Topics = append(v.Last.Topics, more...)
-	v.Peer = &Answer{Catalog: v.Last, State: pair.State{Role: pair.Primary}}
+	v.LastCatalog = CatalogOf(v.Image, nil)
+	v.LastCatalog.Topics = append(v.LastCatalog.Topics, more...)
+	v.Peer = &Answer{Catalog: v.LastCatalog, State: pair.State{Role: pair.Primary}}
 }
 
 // forget is a restart after the loss of the source.
-func forget(v *View) { v.Peer, v.Last = nil, nil }
+func forget(v *View) { v.Peer, v.LastCatalog = nil, nil }
 
 func planOfPromotion(v *View) (*Plan, *Command) {
 	MarkIncomplete(v.Image, v.Reports)
@@ -47,20 +47,20 @@ func TestCopyThatBeginsAgain(t *testing.T) {
 	v := lostSource(t)
 	f := func(unfilled bool, complete int64, needsForce bool) {
 		t.Helper()
-		v.Reports[0].Begun, v.Reports[0].Unfilled, v.Reports[0].Complete = false, unfilled, complete
+		v.Reports[0].BeganEmpty, v.Reports[0].CatchingUp, v.Reports[0].CaughtUpAt = false, unfilled, complete
 		if p, c := planOfPromotion(v); (c == nil) != needsForce || strings.Contains(fmt.Sprint(p.Risks), "orders-0") != needsForce {
 			t.Errorf("the plan is %v", p)
 		}
 	}
 	f(true, noon, false) // a new leader
-	v.Reports[0].Begun = true
+	v.Reports[0].BeganEmpty = true
 	MarkIncomplete(v.Image, v.Reports)
 	commit(t, v, noteIncomplete(v))
 	f(true, noon, true)
 	f(true, noon+1, true)
 	f(false, noon, true)
 	f(false, noon+1, false)
-	v.Unchanged = time.Second
+	v.StateAge = time.Second
 	commit(t, v, noteIncomplete(v))
 	if v.State.Lists[IncompleteList].Count > 0 {
 		t.Error("the list stays")
@@ -101,10 +101,10 @@ func TestTieredTopicIsNamedAfterRestart(t *testing.T) {
 
 func TestEmptiedLogIsNoticedBeforeItsFirstMinute(t *testing.T) {
 	v := lostSource(t)
-	v.Reports[0].End, v.Reports[0].SourceEnd, v.Unchanged = 200, kafka.NoOffset, time.Second
+	v.Reports[0].EndOffset, v.Reports[0].SourceHighWatermark, v.StateAge = 200, kafka.NoOffset, time.Second
 	commit(t, v, noteFirstRecords(v))
 	for end, needsForce := range []bool{true, false} {
-		v.Reports[0].End, v.Reports[0].SourceEnd, v.Reports[0].Shrunk = kafka.Offset(end), kafka.NoOffset, false
+		v.Reports[0].EndOffset, v.Reports[0].SourceHighWatermark, v.Reports[0].LostRecords = kafka.Offset(end), kafka.NoOffset, false
 		if p, c := planOfPromotion(v); (c == nil) != needsForce {
 			t.Errorf("with the end %d, the plan is %v", end, p)
 		}
@@ -121,9 +121,9 @@ func TestRevivalWaitsForTheOnlyCopy(t *testing.T) {
 	img, _ := d.Apply()
 	f := func(answered []kafka.BrokerID, copies []kept.Copy, wait string) {
 		t.Helper()
-		v := &View{Image: img, State: pair.State{Role: pair.Standby, Synced: 1}}
-		v.Peer = &Answer{Catalog: CatalogOf(imageOf(t, orders("a", "b")...), nil), State: pair.State{Role: pair.Primary}, Oldest: 1}
-		v.State.Defaults, v.Kept = v.Peer.Catalog.Defaults, []kept.Found{{Topic: entry, Layout: layout, Answered: answered, Copies: copies}}
+		v := &View{Image: img, State: pair.State{Role: pair.Standby, CopiedMetadataOffset: 1}}
+		v.Peer = &Answer{Catalog: CatalogOf(imageOf(t, orders("a", "b")...), nil), State: pair.State{Role: pair.Primary}, MinMetadataOffset: 1}
+		v.State.SourceDefaults, v.KeptTopics = v.Peer.Catalog.Defaults, []kept.Found{{Topic: entry, Layout: layout, Answered: answered, Copies: copies}}
 		c, problems := followCatalog(v), fmt.Sprint(v.describeRevivals())
 		if revives := c != nil && len(c.Revivals) == 1; revives != (wait == "") || !strings.Contains(problems, wait) {
 			t.Errorf("the command is %+v, and the problems are %s", c, problems)

@@ -23,6 +23,7 @@ import (
 // Revival has the copies from which a standby revives a topic.
 type Revival struct {
 	kept.Deletion
+	// Sources names, for each partition, the kept log whose broker will lead.
 	Sources []kept.Source
 }
 
@@ -34,7 +35,7 @@ func Revives(img *metadata.Image, t describe.Topic) bool {
 // keptOf returns the names under which a cluster keeps topics that a source may have. A catalog
 // doesn't list the source's kept topics, so all count in a cluster that has been in a pair.
 func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
-	live, wasInPair := c.ByID(), pair.Of(img).Epoch > 0
+	live, wasInPair := c.ByID(), pair.Of(img).FirstLeaderEpoch > 0
 	for t := range kept.All(img) {
 		if !t.Restoring && (wasInPair || live[t.ID] != nil) {
 			names = append(names, t.Name)
@@ -55,13 +56,13 @@ func keptCopies(img *metadata.Image) (names []string) {
 	return slices.Compact(names)
 }
 
-// NeedsKept reports whether the next step needs View.Kept.
+// NeedsKept reports whether the next step needs View.KeptTopics.
 func (v *View) NeedsKept() bool {
 	if v.State.Role != pair.Standby {
 		return v.State.Role == pair.Promoting
 	}
 	revives := func(t describe.Topic) bool { return Revives(v.Image, t) }
-	return kept.Any(v.Image) && Feeds(v.Peer, v.State) && slices.ContainsFunc(v.Peer.Catalog.Topics, revives)
+	return kept.Any(v.Image) && MayCopyFrom(v.Peer, v.State) && slices.ContainsFunc(v.Peer.Catalog.Topics, revives)
 }
 
 // revivals plans the revivals for the source's catalog. A topic waits while the only copies of a
@@ -72,12 +73,12 @@ func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.Br
 		if !Revives(v.Image, t) {
 			continue
 		}
-		i := slices.IndexFunc(v.Kept, func(f kept.Found) bool { return f.ID == t.ID })
+		i := slices.IndexFunc(v.KeptTopics, func(f kept.Found) bool { return f.ID == t.ID })
 		if i < 0 {
 			waiting[t.ID] = nil
 			continue
 		}
-		f := &v.Kept[i]
+		f := &v.KeptTopics[i]
 		sources, _ := f.Plan()
 		if away := awaitedBrokers(v.Image, f, sources); away != nil {
 			waiting[t.ID] = away
@@ -151,12 +152,12 @@ func forKept(c *cut.Cut, epoch kafka.LeaderEpoch) cut.Kept {
 // keptForks returns the receipt's entries for kept topics. Their groups must not be ahead of the
 // logs either, if these are restored.
 func (v *View) keptForks() (forks []pair.Fork) {
-	for _, f := range v.Kept {
+	for _, f := range v.KeptTopics {
 		sources, _ := f.Plan()
 		for n, s := range sources {
 			id := kafka.TopicIDPartition{TopicID: f.ID, Partition: int32(n)}
 			if !s.Missing {
-				forks = append(forks, pair.Fork{TopicIDPartition: id, End: s.End, LastEpoch: s.LastEpoch, SourceEnd: kafka.NoOffset, Kept: true})
+				forks = append(forks, pair.Fork{TopicIDPartition: id, EndOffset: s.End, LastEpoch: s.LastEpoch, SourceHighWatermark: kafka.NoOffset, TopicDeleted: true})
 			}
 		}
 	}
@@ -165,5 +166,5 @@ func (v *View) keptForks() (forks []pair.Fork) {
 
 // ReceiptOf returns the forks of the last promotion, without those of kept topics.
 func ReceiptOf(img *metadata.Image) []pair.Fork {
-	return slices.DeleteFunc(pair.Receipt.Read(img), func(f pair.Fork) bool { return f.Kept })
+	return slices.DeleteFunc(pair.Receipt.Read(img), func(f pair.Fork) bool { return f.TopicDeleted })
 }

@@ -18,17 +18,25 @@ import (
 
 // Order is a command of highwater standby.
 type Order struct {
-	Verb    string
-	Source  []string // addresses of the source
-	Address []string // those under which the source reaches this cluster
-	Polls   bool
-	Force   bool
-	// LeaveOut has topics and partitions that must not hold a promotion's cut back.
+	Verb string // Follow, Switch, Promote, Rejoin or Detach
+	// SourceAddresses becomes the link's BootstrapServers. Only Follow needs it.
+	SourceAddresses []string `json:"Source"`
+	// OwnAddresses has those under which the source reaches this cluster. If it is nil, the
+	// brokers' addresses on the listener with the source's name are used.
+	OwnAddresses []string `json:"Address"`
+	// PollOffsets asks for pair.Link.PollsOffsets. It is only for Kafka as the source.
+	PollOffsets bool `json:"Polls"`
+	// Force accepts the plan's Risks.
+	Force bool
+	// LeaveOut has topics and partitions that must not hold a promotion's cut back. Their
+	// transactions may be torn.
 	LeaveOut []string `json:",omitempty"`
-	// Confirmed carries the plan out, if Role and Term are still those that it was shown for.
+	// Confirmed carries the plan out. Without it, the order only returns the plan.
 	Confirmed bool
-	Role      pair.Role
-	Term      int64
+	// Role and Term are those that the plan was shown for. A confirmed order is refused if either
+	// has changed.
+	Role pair.Role
+	Term int64
 }
 
 // The verbs.
@@ -42,9 +50,10 @@ const (
 
 // Plan is what an Order would do, in sentences. It has no Steps if that has been ordered already.
 type Plan struct {
-	Steps, Notes []string
-	Obstacles    []string
-	Risks        []string // obstacles that Force overrides
+	Steps     []string // what the order does
+	Notes     []string // what the operator should know first
+	Obstacles []string // each refuses the order
+	Risks     []string // each refuses it, unless it has Force
 }
 
 // maxOwn limits the ACLs and the users of a new standby, which must fit into the state.
@@ -113,20 +122,20 @@ func (p *planner) follow(id kafka.UUID) *Command {
 	case s.Role != pair.None && s.Role != pair.Standby:
 		return p.wrongRole("an empty cluster")
 	case source == nil:
-		return p.refuse("The source doesn't answer: %v. Check --source, and the brokers' highwater.standby.client.config.", p.Unreached)
-	case s.Role == pair.Standby && s.Peer != source.Cluster:
-		return p.refuse("This cluster is the standby of cluster %s, but the source is %s.", s.Peer, source.Cluster)
+		return p.refuse("The source doesn't answer: %v. Check --source, and the brokers' highwater.standby.client.config.", p.PeerError)
+	case s.Role == pair.Standby && s.PeerClusterID != source.ClusterID:
+		return p.refuse("This cluster is the standby of cluster %s, but the source is %s.", s.PeerClusterID, source.ClusterID)
 	case s.Role == pair.Standby:
 		return p.followAgain()
 	}
 	c := source.Catalog
-	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, Filling: true, Complete: p.Now.UnixMilli(), Link: pair.Link{
-		Pair: id, Peer: source.Cluster, Addresses: p.order.Source, Kafka: c.Kafka, Polls: c.Hidden,
-		ProducerBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
+	s = pair.State{Version: s.Version, Role: pair.Standby, Term: 1, CopyIncomplete: true, CaughtUpAt: p.Now.UnixMilli(), Link: pair.Link{
+		PairID: id, PeerClusterID: source.ClusterID, BootstrapServers: p.order.SourceAddresses, PeerIsKafka: c.Kafka, PollsOffsets: c.Hidden,
+		ProducerIDBase: baseAbove(max(c.NextProducer, p.Image.NextProducerID())),
 	}}
-	s.Through.Tracked = true
+	s.Progress.SupportsCut = true
 	// The copies of restored topics have the original's IDs too, so they need the same guards.
-	s.Restore.Finished = source.State.Restore.Finished
+	s.Restore.FinishedAt = source.State.Restore.FinishedAt
 	for a := range p.Image.ACLs() {
 		if !slices.Contains(c.ACLs, rule(a)) {
 			s.OwnACLs = append(s.OwnACLs, a.ID)
@@ -138,37 +147,39 @@ func (p *planner) follow(id kafka.UUID) *Command {
 		}
 	}
 	p.checkFollow(s)
-	add(&p.Steps, "Make this cluster the standby of cluster %s. It then serves no clients.", s.Peer)
+	add(&p.Steps, "Make this cluster the standby of cluster %s. It then serves no clients.", s.PeerClusterID)
 	add(&p.Steps, "Copy all topics (now %d) with their groups, transactions and configs, and the quotas and ACLs.", len(c.Topics))
 	if !c.Kafka {
 		add(&p.Steps, "Make the source its primary. After a start of all its brokers, the primary waits until it reaches this cluster.")
 	}
 	p.Notes = notes(p.View, s, c)
-	return &Command{State: &s, Receipt: []pair.Fork{}, KeptCuts: []cut.Kept{}, Deletions: []pair.Held{}}
+	return &Command{State: &s, Receipt: []pair.Fork{}, KeptCuts: []cut.Kept{}, Deletions: []pair.PartitionDeletions{}}
 }
 
 func (p *planner) followAgain() *Command {
 	s := p.State
 	switch {
-	case !s.Kafka && p.partner().Role == pair.None && hasCopied(s):
+	case !s.PeerIsKafka && p.partner().Role == pair.None && hasCopied(s):
 		return p.refuse(leftAdvice)
-	case p.wentBack() && !s.Kafka && !p.Peer.Serving:
+	case p.wentBack() && !s.PeerIsKafka && !p.Peer.Serving:
 		return p.refuse("The source has older metadata than this cluster, and waits. Run promote on the cluster whose records you want to keep.")
 	case p.wentBack():
 		forgetSource(&s)
-		s.Doubted = p.Now.UnixMilli()
+		s.MayHaveDivergedAt = p.Now.UnixMilli()
 		add(&p.Risks, "The source has older metadata than this cluster. The records that it lacks would be saved to files and truncated.")
 		if names := p.ownTopics(); names != nil {
 			add(&p.Risks, "These topics would be deleted, and kept for highwater undelete: %s.", few(names))
 		}
 	}
-	s.Addresses, p.Notes = p.order.Source, append(notes(p.View, s, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog)...)
-	add(&p.Steps, "Go on copying cluster %s, at %s.", s.Peer, strings.Join(s.Addresses, ","))
+	s.BootstrapServers, p.Notes = p.order.SourceAddresses, append(notes(p.View, s, p.Peer.Catalog), openResources(p.View, p.Peer.Catalog)...)
+	add(&p.Steps, "Go on copying cluster %s, at %s.", s.PeerClusterID, strings.Join(s.BootstrapServers, ","))
 	return &Command{State: &s}
 }
 
 // hasCopied is false for a standby whose follow was interrupted.
-func hasCopied(s pair.State) bool { return s.Synced > 0 || s.Source.Since > 0 }
+func hasCopied(s pair.State) bool {
+	return s.CopiedMetadataOffset > 0 || s.SourceCheckpoint.SinceVersion > 0
+}
 
 // ownTopics returns the topics that the peer lacks.
 func (p *planner) ownTopics() (names []string) {
@@ -195,8 +206,8 @@ func (p *planner) checkFollow(s pair.State) {
 	if names := keptOf(p.Image, p.Peer.Catalog); names != nil {
 		p.refuse("A standby must begin empty, but this cluster keeps deleted topics that the source may have too: %s. If you don't need their records, run highwater undelete --purge here.", few(names))
 	}
-	if p.Cluster != "" && p.Cluster == s.Peer {
-		p.refuse("Both clusters have the cluster id %s, so the tools couldn't tell them apart. Check --source, or format this cluster again with another id.", s.Peer)
+	if p.ClusterID != "" && p.ClusterID == s.PeerClusterID {
+		p.refuse("Both clusters have the cluster id %s, so the tools couldn't tell them apart. Check --source, or format this cluster again with another id.", s.PeerClusterID)
 	}
 	p.Obstacles = append(p.Obstacles, sharedIDs(p.Image, p.Peer)...)
 	if own, source := compared(p.View, p.Peer.Catalog); own.compacts() && source[policyKey] != "" && !source.compacts() {
@@ -208,9 +219,9 @@ func (p *planner) checkFollow(s pair.State) {
 		p.refuse("This cluster has more than %d ACLs and SCRAM users of its own. Keep only those that its nodes and operators need.", maxOwn)
 	}
 	if p.Peer.State.Role != pair.None {
-		p.refuse("The source is in a pair with cluster %s, as %s. If that pair has lost its standby for good, run detach on its primary first.", p.Peer.State.Peer, p.Peer.State.Role)
+		p.refuse("The source is in a pair with cluster %s, as %s. If that pair has lost its standby for good, run detach on its primary first.", p.Peer.State.PeerClusterID, p.Peer.State.Role)
 	}
-	if p.order.Polls && !s.Kafka {
+	if p.order.PollOffsets && !s.PeerIsKafka {
 		p.refuse("--poll-offsets is only for Kafka as the source.")
 	}
 	if err := CheckNodes(p.Image); err != nil {
@@ -237,19 +248,19 @@ func CheckNodes(img *metadata.Image) error {
 func Pair(img *metadata.Image, cluster string, standby *Answer, addresses []string) (*Command, error) {
 	s, p := pair.Of(img), standby.State
 	switch {
-	case p.Role != pair.Standby || p.Peer != cluster:
+	case p.Role != pair.Standby || p.PeerClusterID != cluster:
 		return nil, fmt.Errorf("the cluster at %s is not its standby", few(addresses))
-	case s.Pair == p.Pair && s.Role != pair.None:
-		s.Addresses = addresses
+	case s.PairID == p.PairID && s.Role != pair.None:
+		s.BootstrapServers = addresses
 		return &Command{State: &s}, nil
 	case s.Role != pair.None:
-		return nil, fmt.Errorf("it is in a pair with cluster %s", s.Peer)
-	case s.Pair == p.Pair || p.Term != 1:
+		return nil, fmt.Errorf("it is in a pair with cluster %s", s.PeerClusterID)
+	case s.PairID == p.PairID || p.Term != 1:
 		return nil, errors.New("it was detached")
 	}
-	s.Role, s.Term, s.Link, s.Switch, s.Promotion.Term = pair.Primary, p.Term, p.Link, 0, 0
-	s.Peer, s.Addresses, s.Brokers = standby.Cluster, addresses, nil
-	return &Command{State: &s, Release: true, Why: "a standby follows it"}, CheckNodes(img)
+	s.Role, s.Term, s.Link, s.SwitchAttempt, s.Promotion.Term = pair.Primary, p.Term, p.Link, 0, 0
+	s.PeerClusterID, s.BootstrapServers, s.BrokerAddresses = standby.ClusterID, addresses, nil
+	return &Command{State: &s, ConfirmPrimary: true, Reason: "a standby follows it"}, CheckNodes(img)
 }
 
 const kafkaCannot = "Kafka can't be frozen or fenced, so it can't switch or rejoin. Stop its clients, wait for the copy, and run promote --force."
@@ -257,9 +268,9 @@ const kafkaCannot = "Kafka can't be frozen or fenced, so it can't switch or rejo
 func (p *planner) switchOver() *Command {
 	s := p.State
 	switch {
-	case s.Kafka:
+	case s.PeerIsKafka:
 		return p.refuse(kafkaCannot)
-	case s.Role == pair.Primary && s.Term > max(s.Promotion.Term, 1), s.Role == pair.Standby && s.Switch != 0:
+	case s.Role == pair.Primary && s.Term > max(s.Promotion.Term, 1), s.Role == pair.Standby && s.SwitchAttempt != 0:
 		return nil
 	case s.Role == pair.Primary:
 		return p.refuse("This cluster is the primary already. To move that role away, run switch on the standby.")
@@ -268,57 +279,57 @@ func (p *planner) switchOver() *Command {
 	}
 	status := Describe(p.View)
 	p.Obstacles, p.Notes = status.Problems, status.Notes
-	if Feeds(p.Peer, s) {
+	if MayCopyFrom(p.Peer, s) {
 		p.Risks = openResources(p.View, p.Peer.Catalog)
 	}
 	p.Risks = append(p.Risks, p.verdicts().sentences(risksSwitch)...)
-	if status.Lag > ForSize(switchLag, p.Image).Milliseconds() && p.Obstacles == nil {
-		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.Lag)
+	if status.LagMs > ScaleTimeout(switchLag, p.Image).Milliseconds() && p.Obstacles == nil {
+		add(&p.Risks, "The standby is %d ms behind, so the switch would probably time out.", status.LagMs)
 	}
-	add(&p.Steps, "Freeze the primary, cluster %s, until this cluster has everything, but at most for %v.", s.Peer, p.freezeLimit())
+	add(&p.Steps, "Freeze the primary, cluster %s, until this cluster has everything, but at most for %v.", s.PeerClusterID, p.freezeLimit())
 	add(&p.Steps, "Make this cluster the primary, and the other one its standby. Clients follow by themselves.")
-	s.Switch = s.Version + 1
+	s.SwitchAttempt = s.Version + 1
 	return &Command{State: &s}
 }
 
 func (p *planner) promote(id kafka.UUID) *Command {
 	s := p.State
 	switch {
-	case s.Role == pair.Promoting, s.Role == pair.Primary && p.Serving, s.Role == pair.None && s.Kafka:
+	case s.Role == pair.Promoting, s.Role == pair.Primary && p.Serving, s.Role == pair.None && s.PeerIsKafka:
 		return nil
-	case s.Role == pair.Primary && max(p.Seen, p.partner().Term) > s.Term:
+	case s.Role == pair.Primary && max(p.HighestTerm, p.partner().Term) > s.Term:
 		return p.refuse("The peer was promoted. Run rejoin on this cluster.")
 	case s.Role == pair.Primary:
-		add(&p.Steps, "Serve clients without waiting for cluster %s.", s.Peer)
+		add(&p.Steps, "Serve clients without waiting for cluster %s.", s.PeerClusterID)
 		add(&p.Notes, "If that cluster was promoted, both take writes until they meet. This one is then fenced.")
 		if p.Peer != nil && !p.Peer.Confirms(p.Image, s) && p.partner().Role == pair.Standby {
 			add(&p.Risks, standbyIsNewer)
 		}
 		// From older files it would repeat epochs that the standby has, and the same step.
-		return &Command{State: &s, Release: true, Step: switchStep + kafka.LeaderEpoch(id[15])}
+		return &Command{State: &s, ConfirmPrimary: true, EpochStep: switchStep + kafka.LeaderEpoch(id[15])}
 	case s.Role == pair.Fenced:
-		add(&p.Risks, "This cluster has nothing of what cluster %s has taken since its promotion.", s.Peer)
+		add(&p.Risks, "This cluster has nothing of what cluster %s has taken since its promotion.", s.PeerClusterID)
 	case s.Role != pair.Standby:
 		return p.wrongRole("the standby")
 	}
 	p.warnOfSource()
 	add(&p.Steps, "Stop copying, abort the open transactions and those after the cut, and serve clients.")
-	return p.beginPromotion(s.Kafka)
+	return p.beginPromotion(s.PeerIsKafka)
 }
 
 // warnOfSource says whether the source may go on taking writes after a promotion.
 func (p *planner) warnOfSource() {
 	s := p.State
 	switch {
-	case MayRun(p.Unreached):
-		add(&p.Risks, "The source may still take writes: %v.", p.Unreached)
+	case MayRun(p.PeerError):
+		add(&p.Risks, "The source may still take writes: %v.", p.PeerError)
 	case p.Peer == nil:
-		add(&p.Notes, "The source doesn't answer (%v). If it only is cut off, its clients go on writing there.", p.Unreached)
-	case s.Kafka:
+		add(&p.Notes, "The source doesn't answer (%v). If it only is cut off, its clients go on writing there.", p.PeerError)
+	case s.PeerIsKafka:
 		add(&p.Risks, "The source still takes writes, and can't be fenced. Stop its clients first.")
 	case p.partner().Role == pair.None:
 		add(&p.Risks, "The source takes writes, and can't be fenced, because it is not in this pair. Use detach.")
-	case p.partner().Role == pair.Standby && p.partner().Term > s.Term && p.partner().Synced > 0:
+	case p.partner().Role == pair.Standby && p.partner().Term > s.Term && p.partner().CopiedMetadataOffset > 0:
 		add(&p.Risks, "The other cluster has copied a later term than this one knows. Promote that one.")
 	case p.wentBack() && p.Peer.Serving:
 		add(&p.Risks, "The source still takes writes.")
@@ -337,13 +348,13 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		p.Notes = append(p.Notes, status.Notes...)
 		if p.Peer != nil {
 			p.Notes = append(p.Notes, status.Problems...)
-		} else if p.Last != nil {
-			unnoted := slices.DeleteFunc(mismatches(p.Image, p.Last), func(note string) bool { return slices.Contains(p.Notes, note) })
+		} else if p.LastCatalog != nil {
+			unnoted := slices.DeleteFunc(mismatches(p.Image, p.LastCatalog), func(note string) bool { return slices.Contains(p.Notes, note) })
 			p.Notes = append(p.Notes, unnoted...)
 		}
-		stored := &describe.Catalog{Defaults: s.Defaults}
+		stored := &describe.Catalog{Defaults: s.SourceDefaults}
 		p.Risks = slices.Concat(p.Risks, harms(p.View, stored), openResources(p.View, stored))
-		if s.Filling && p.order.Verb == Promote {
+		if s.CopyIncomplete && p.order.Verb == Promote {
 			add(&p.Risks, "The copy is not complete yet.")
 		} else if names := p.refilling(); names != nil && p.order.Verb == Promote {
 			add(&p.Risks, refillingText, few(names))
@@ -351,32 +362,32 @@ func (p *planner) beginPromotion(detach bool) *Command {
 	}
 	verdicts := p.verdicts()
 	p.Risks = append(p.Risks, verdicts.sentences(risksPromotion)...)
-	s.Filling = s.Filling || s.Role == pair.Fenced || verdicts.lacksOldRecords()
-	if s.Role == pair.Fenced || s.Synced == 0 {
+	s.CopyIncomplete = s.CopyIncomplete || s.Role == pair.Fenced || verdicts.lacksOldRecords()
+	if s.Role == pair.Fenced || s.CopiedMetadataOffset == 0 {
 		step *= 3 // the peer may have taken such a step unseen
 	}
-	s.Role, s.Detaching, s.Switch, s.Ready, s.OwnACLs = pair.Promoting, detach, 0, false, nil
-	s.FirstProducer = firstProducer(s, s.Term+1)
+	s.Role, s.Detaching, s.SwitchAttempt, s.SwitchReady, s.OwnACLs = pair.Promoting, detach, 0, false, nil
+	s.FirstProducerID = firstProducer(s, s.Term+1)
 	if !detach {
 		s.Term++
 	}
 	s.Promotion = pair.Promotion{Term: s.Term, Time: p.Now.UnixMilli()}
-	return &Command{State: &s, Step: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s), Deletions: p.changedDeletions()}
+	return &Command{State: &s, EpochStep: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s), Deletions: p.changedDeletions()}
 }
 
 func (p *planner) rejoin() *Command {
 	s, peer := p.State, p.partner()
 	switch {
-	case s.Kafka:
+	case s.PeerIsKafka:
 		return p.refuse(kafkaCannot)
 	case s.Role == pair.Standby && s.Term > 1:
 		return nil
 	case s.Role != pair.Fenced && s.Role != pair.Primary:
 		return p.wrongRole("the former primary")
 	case p.Peer == nil:
-		return p.refuse("Cluster %s doesn't answer: %v. If it has moved, name it with --source.", s.Peer, p.Unreached)
+		return p.refuse("Cluster %s doesn't answer: %v. If it has moved, name it with --source.", s.PeerClusterID, p.PeerError)
 	case peer.Role != pair.Primary || peer.Term < s.Term:
-		return p.refuse("Cluster %s is not the primary of this pair.", s.Peer)
+		return p.refuse("Cluster %s is not the primary of this pair.", s.PeerClusterID)
 	}
 	if names := CatalogOf(p.Image, nil).TieredTopics(); names != nil {
 		p.refuse(tieredRefused, few(names))
@@ -384,11 +395,11 @@ func (p *planner) rejoin() *Command {
 	if names := p.partitions(func(r Report) bool { return p.placement(r).Reassigning() }); names != nil {
 		add(&p.Risks, "A reassignment would leave the saved records uncounted, in -stray directories of: %s. Wait for it, or cancel it.", few(names))
 	}
-	if p.order.Source != nil {
-		s.Addresses = p.order.Source
+	if p.order.SourceAddresses != nil {
+		s.BootstrapServers = p.order.SourceAddresses
 	}
 	c := demote(s, peer.Term, min(peer.Promotion.Time, p.Now.UnixMilli()), "")
-	c.State.Epoch, c.State.Filling = max(s.Epoch, peer.Epoch), true
+	c.State.FirstLeaderEpoch, c.State.CopyIncomplete = max(s.FirstLeaderEpoch, peer.FirstLeaderEpoch), true
 	if peer.Promotion.Term == peer.Term {
 		c.Rewinds = p.rewinds()
 		if p.Peer.Cut != nil { // for the topics that this cluster keeps, or is about to
@@ -397,13 +408,13 @@ func (p *planner) rejoin() *Command {
 			c.KeptCuts = keptCutsWith(p.Image, peers)
 		}
 	} else {
-		c.State.Doubted = p.Now.UnixMilli()
+		c.State.MayHaveDivergedAt = p.Now.UnixMilli()
 		add(&p.Steps, "Save the records that only this cluster has to files, and truncate them. There is no receipt, so they are found while copying, and status lists them.")
 	}
 	if own := p.ownTopics(); own != nil {
 		add(&p.Steps, "Keep the topics that only this cluster has for highwater undelete: %s.", few(own))
 	}
-	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.Peer)
+	add(&p.Steps, "Make this cluster the standby of cluster %s.", s.PeerClusterID)
 	p.Notes = append(p.Notes, p.widerAccess()...)
 	return c
 }
@@ -412,8 +423,8 @@ func (p *planner) rejoin() *Command {
 func (p *planner) rewinds() []pair.Fork {
 	forks, topics, thinned := pair.Index(p.Peer.Receipt), p.Peer.Catalog.ByID(), compactedOnlyHere(p.View)
 	for _, r := range p.Peer.Reports {
-		if r.Forked != nil && !forks[r.TopicIDPartition].Certain() {
-			forks[r.TopicIDPartition] = *r.Forked
+		if r.ForkInLog != nil && !forks[r.TopicIDPartition].EndIsCertain() {
+			forks[r.TopicIDPartition] = *r.ForkInLog
 		}
 	}
 	wasCompacted := compactionEndedAfter(p.View)
@@ -424,14 +435,14 @@ func (p *planner) rewinds() []pair.Fork {
 			continue
 		}
 		f := forks.Of(r.TopicID, r.Partition)
-		if r.End != pair.UnknownEnd {
-			records += max(r.End-max(f.End, r.Start), 0)
+		if r.EndOffset != pair.UnknownEnd {
+			records += max(r.EndOffset-max(f.EndOffset, r.LogStartOffset), 0)
 		}
-		if !f.Certain() {
+		if !f.EndIsCertain() {
 			unknown = append(unknown, Name(p.Image, r.TopicIDPartition))
 			f = pair.Fork{TopicIDPartition: r.TopicIDPartition, LastEpoch: kafka.NoLeaderEpoch}
 		}
-		f.Exceeded = r.End > f.End
+		f.HadLongerLog = r.EndOffset > f.EndOffset
 		f.Damaged = false // that was about the other cluster's log
 		if name := topics[r.TopicID].Name; thinned[name] || wasCompacted(name, f) {
 			compacted = append(compacted, Name(p.Image, r.TopicIDPartition))
@@ -454,14 +465,14 @@ func (p *planner) detach() *Command {
 	if s.Role == pair.None || s.Detaching {
 		return nil
 	}
-	if s.Role == pair.Standby && s.Switch != 0 { // the primary may hand over to nobody
+	if s.Role == pair.Standby && s.SwitchAttempt != 0 { // the primary may hand over to nobody
 		return p.refuse("A switch is running. It ends within %v.", 2*p.freezeLimit())
 	}
 	add(&p.Notes, "No client may still list both clusters in bootstrap.servers. It could write to either.")
 	add(&p.Notes, "This ends the pair for good. A new standby must begin empty, and can't follow while any topic is tiered.")
 	switch s.Role {
 	case pair.Primary:
-		add(&p.Steps, "Make this an ordinary cluster. Cluster %s stops copying, and serves nobody until it is detached too.", s.Peer)
+		add(&p.Steps, "Make this an ordinary cluster. Cluster %s stops copying, and serves nobody until it is detached too.", s.PeerClusterID)
 		s.Role = pair.None
 		return &Command{State: &s}
 	case pair.Standby, pair.Fenced:

@@ -26,29 +26,36 @@ import (
 // the controller notice a silent broker, and elect other leaders.
 const CutLimit = 30 * time.Second
 
-// Cutting is what the metadata has about a promotion's cut, in the list pair.Cut.
-type Cutting struct {
-	LeaveOut []string `json:"LeaveOut,omitempty"` // as in the Order
-	// Failed has the partitions that the order has accepted as lost. No step waits for them.
+// CutState is what the metadata has about a promotion's cut, in the list pair.Cut.
+type CutState struct {
+	// LeaveOut is as in the Order.
+	LeaveOut []string `json:"LeaveOut,omitempty"`
+	// Failed has the partitions that are accepted as lost. No step waits for them.
 	Failed []string `json:"Failed,omitempty"`
-	// Complete is like pair.Through.All at the time of the order, but without LeaveOut.
+	// Complete is like pair.CopyProgress.AllCompleteUntil at the time of the order, but without
+	// LeaveOut. The cut takes the other copies as complete up to it, even if their leaders restart.
 	Complete int64 `json:"Complete,omitempty"`
-	Found    bool  `json:"Found,omitempty"`
+	// Found means that step 2 has set Cut. Only then do the leaders rewrite their logs.
+	Found bool `json:"Found,omitempty"`
 	cut.Cut
-	// Doubts are sentences that say what may be torn.
+	// Doubts are sentences that say what may be torn. The receipt shows them, and without any the
+	// cut is proven.
 	Doubts []string `json:"Doubts,omitempty"`
-	// Lacking is as at the time of the order.
-	Lacking Lacking   `json:"Lacking,omitzero"`
-	Moved   cut.Moved `json:"Moved,omitzero"`
-	// Undeleted describes the deletions of records after the cut, which it takes back.
+	// Lacking has the topics that were not copied at the time of the order, for the receipt.
+	Lacking MissingTopics `json:"Lacking,omitzero"`
+	// Moved names the groups that go back, for the receipt.
+	Moved cut.Moved `json:"Moved,omitzero"`
+	// Undeleted describes the deletions of records after the cut. These records are served again.
 	Undeleted []string `json:"Undeleted,omitempty"`
 
-	incomplete bool          // a doubt is about records of any age
-	deletions  heldDeletions // those before the cut
+	// incomplete means that a doubt is about records of any age, so the promotion needs --force.
+	incomplete bool
+	// deletions has those before the cut, which the new primary applies.
+	deletions heldDeletions
 }
 
-// CuttingOf returns the cut of this cluster's last promotion, or nil.
-func CuttingOf(img *metadata.Image) (c *Cutting) {
+// CutStateOf returns the cut of this cluster's last promotion, or nil.
+func CutStateOf(img *metadata.Image) (c *CutState) {
 	pair.Cut.Decode(img, &c)
 	return c
 }
@@ -70,18 +77,18 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
-func (c *Cutting) leavesOut(p kafka.TopicPartition) bool {
+func (c *CutState) leavesOut(p kafka.TopicPartition) bool {
 	return slices.Contains(c.LeaveOut, p.Topic) || slices.Contains(c.LeaveOut, p.String())
 }
 
 // findCut sets the cut and its doubts.
-func (c *Cutting) findCut(v *View) {
+func (c *CutState) findCut(v *View) {
 	logs, listed := c.describeLogs(v), max(v.listed(), c.Complete)
-	if listed == 0 || listed < v.State.Through.Kept {
+	if listed == 0 || listed < v.State.Progress.EarliestCut {
 		listed = cut.Never
 		add(&c.Doubts, "This cluster may lack whole partitions of the source. Their transactions may be torn.")
 	}
-	source := cut.Source{Hidden: v.State.Polls, Stamped: v.sourceStamping() == pair.Stamps}
+	source := cut.Source{Hidden: v.State.PollsOffsets, Stamped: v.sourceMarkerTime() == pair.MarkerTimeOfDecision}
 	c.Cut, c.Found = *cut.Find(v.Logs, logs, listed, v.until(), source), true
 	unread := map[string][]string{}
 	for _, l := range logs {
@@ -102,11 +109,11 @@ func (c *Cutting) findCut(v *View) {
 	c.Starts = v.starts(c.deletions)
 }
 
-// maxGroups limits the names in each list of Cutting.Moved.
+// maxGroups limits the names in each list of CutState.Moved.
 const maxGroups = 10_000
 
 // nameGroups sets Moved, after findCut. It returns the partitions that it couldn't read.
-func (c *Cutting) nameGroups(v *View) (unread []string) {
+func (c *CutState) nameGroups(v *View) (unread []string) {
 	all, unread := v.Logs.Moved(&c.Cut)
 	back, restarted := map[string]bool{}, map[string]bool{}
 	for _, m := range all {
@@ -123,54 +130,54 @@ func (c *Cutting) nameGroups(v *View) (unread []string) {
 }
 
 // describeLogs leaves out the partitions that the order names, and those that prove nothing.
-func (c *Cutting) describeLogs(v *View) (logs []cut.Log) {
+func (c *CutState) describeLogs(v *View) (logs []cut.Log) {
 	leftOut := map[string][]string{}
 	for _, r := range v.Reports {
 		p, claim, why := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r), ""
 		if !c.leavesOut(p) {
-			claim.Through = max(claim.Through, c.Complete)
+			claim.CompleteUntil = max(claim.CompleteUntil, c.Complete)
 		}
 		switch {
-		case r.Epoch == kafka.NoLeaderEpoch:
+		case r.LeaderEpoch == kafka.NoLeaderEpoch:
 			why = "it has no leader"
 		case c.leavesOut(p):
 			why = "--leave-out names it"
-		case r.Shrunk || claim.Through == 0:
+		case r.LostRecords || claim.CompleteUntil == 0:
 			why, claim = "its copy is not complete", Claim{}
 			c.incomplete = true
-		case claim.Through < v.State.Through.Kept:
+		case claim.CompleteUntil < v.State.Progress.EarliestCut:
 			why = fmt.Sprintf("its copy is new, or was more than %.0f hours behind the others", holdLimit.Hours())
 		}
 		if why != "" {
 			leftOut[why] = append(leftOut[why], p.String())
 		}
-		logs = append(logs, cut.Log{Partition: p, Through: claim.Through, Sure: claim.Sure, LeftOut: why != ""})
+		logs = append(logs, cut.Log{Partition: p, Through: claim.CompleteUntil, Sure: claim.CertainUntil, LeftOut: why != ""})
 	}
 	c.doubtAll(leftOut)
 	return logs
 }
 
 // doubtAll takes the names of partitions, by the reason why the cut leaves them out.
-func (c *Cutting) doubtAll(leftOut map[string][]string) {
+func (c *CutState) doubtAll(leftOut map[string][]string) {
 	for _, why := range slices.Sorted(maps.Keys(leftOut)) {
 		add(&c.Doubts, "The cut leaves out %s (%s). Transactions with records or a coordinator there may be torn, and groups may be ahead of their output there.", few(leftOut[why]), why)
 	}
 }
 
 // doubtCopy names what can spoil a cut, apart from the partitions that it leaves out.
-func (c *Cutting) doubtCopy(v *View) {
-	if v.State.Polls {
+func (c *CutState) doubtCopy(v *View) {
+	if v.State.PollsOffsets {
 		add(&c.Doubts, "The source hides its coordinators' logs, so its last transactions may be torn.")
 	}
 	if names := v.partitions(func(r Report) bool { return r.Damaged }); names != nil {
 		add(&c.Doubts, "Records are damaged or missing in %s. Their transactions may be torn, whatever their age.", few(names))
 	}
-	if names := v.partitions(func(r Report) bool { return r.Claim.Thinned > c.Groups.Time }); names != nil {
+	if names := v.partitions(func(r Report) bool { return r.Claim.RecordsRemovedAt > c.Groups.Time }); names != nil {
 		add(&c.Doubts, "The source has deleted or compacted records of %s after the cut, before they were copied. Transactions that stay may lack such records, and so may applications that go back to the cut.", few(names))
-	} else if v.State.Through.Thinned > c.Groups.Time {
+	} else if v.State.Progress.RecordsRemovedAt > c.Groups.Time {
 		add(&c.Doubts, "Records were deleted or compacted after the cut. Applications that go back to it may miss them.")
 	}
-	if names := v.partitions(func(r Report) bool { return r.Incomplete && !r.Shrunk }); names != nil {
+	if names := v.partitions(func(r Report) bool { return r.Incomplete && !r.LostRecords }); names != nil {
 		add(&c.Doubts, "The copies of %s have begun again, and have not caught up. Transactions of any age may be torn there, and groups may lack their output or their offsets.", few(names))
 	}
 	if c.Lacking.Tiered != nil {
@@ -179,10 +186,10 @@ func (c *Cutting) doubtCopy(v *View) {
 	if v.Clocks != nil && len(v.Clocks) == 0 {
 		add(&c.Doubts, "The source hasn't shown its time. If this cluster's clocks are ahead of its clocks, the last transactions may be torn.")
 	}
-	if names := v.partitions(func(r Report) bool { return v.claimOf(r).Crashed }); names != nil {
+	if names := v.partitions(func(r Report) bool { return v.claimOf(r).UncleanShutdown }); names != nil {
 		add(&c.Doubts, "The leaders of %s have crashed since the copy stopped. If all replicas of a partition have lost power, it may lack its last half minute, and groups may be ahead of their output there.", few(names))
 	}
-	if c.Groups.Time < v.State.Through.Kept {
+	if c.Groups.Time < v.State.Progress.EarliestCut {
 		c.incomplete = true
 		add(&c.Doubts, "%s has lost records that it had copied. Applications that go back to the cut may miss records that were deleted or compacted since.", c.Groups.HeldBy)
 	}
@@ -190,14 +197,14 @@ func (c *Cutting) doubtCopy(v *View) {
 }
 
 // Sentences says what the cut does, and shortens long lists.
-func (c *Cutting) Sentences() []string { return c.sentences(few) }
+func (c *CutState) Sentences() []string { return c.sentences(few) }
 
-// WholeSentences is Sentences with all names.
-func (c *Cutting) WholeSentences() []string {
+// VerboseSentences is Sentences with all names.
+func (c *CutState) VerboseSentences() []string {
 	return c.sentences(func(names []string) string { return strings.Join(names, ", ") })
 }
 
-func (c *Cutting) sentences(list func([]string) string) (out []string) {
+func (c *CutState) sentences(list func([]string) string) (out []string) {
 	if !c.Found {
 		return nil
 	}
@@ -235,16 +242,16 @@ func (c *Cutting) sentences(list func([]string) string) (out []string) {
 
 // DoubtsAfter returns the doubts for the receipt of a cluster in a state. Release 0.4.0 may have
 // stored the end of a promotion whose cut it didn't know.
-func (c *Cutting) DoubtsAfter(s pair.State) []string {
-	if c.Found && !s.Cutting() && s.Promotion.CutEpoch == 0 {
+func (c *CutState) DoubtsAfter(s pair.State) []string {
+	if c.Found && !s.CutPending() && s.Promotion.CutEpoch == 0 {
 		return append(c.Doubts, "The promotion has ended before all logs were cut. The last transactions may be torn.")
 	}
 	return c.Doubts
 }
 
 // planCut adds the cut to the order of a promotion, and to its plan. s is the next state.
-func (p *planner) planCut(s *pair.State) *Cutting {
-	c := &Cutting{LeaveOut: p.order.LeaveOut}
+func (p *planner) planCut(s *pair.State) *CutState {
+	c := &CutState{LeaveOut: p.order.LeaveOut}
 	if p.State.Role == pair.Standby {
 		c.Lacking = p.lacking()
 	}
@@ -252,12 +259,12 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 	if names := keptCopies(p.Image); names != nil {
 		add(&p.Notes, "The loss and the cut's time don't cover these deleted topics, whose kept copies may lack their last records: %s.", few(names))
 	}
-	s.Promotion.Cutting, s.Through.Own = true, p.hasOwnLogs()
-	c.Failed = p.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged })
+	s.Promotion.CutPending, s.Progress.HasOwnLogs = true, p.hasOwnLogs()
+	c.Failed = p.partitions(func(r Report) bool { return r.LeaderEpoch == kafka.NoLeaderEpoch || r.Damaged })
 	c.Complete = p.listed()
 	for _, r := range p.Reports {
 		if !c.leavesOut(NameOf(p.Image, r.TopicIDPartition)) {
-			c.Complete = min(c.Complete, p.claimOf(r).Committed)
+			c.Complete = min(c.Complete, p.claimOf(r).CommittedUntil)
 		}
 	}
 	if !p.order.Confirmed && p.Logs != nil {
@@ -279,8 +286,8 @@ func (p *planner) planCut(s *pair.State) *Cutting {
 // hasOwnLogs reports whether this cluster was the primary, and has copied nothing since.
 func (p *planner) hasOwnLogs() bool {
 	s := p.State
-	fetched := slices.ContainsFunc(p.Reports, func(r Report) bool { return r.SourceEnd >= 0 })
-	handedOver := s.Term > 1 && s.Synced == 0 && s.Doubted == 0 && !s.Filling && !fetched
+	fetched := slices.ContainsFunc(p.Reports, func(r Report) bool { return r.SourceHighWatermark >= 0 })
+	handedOver := s.Term > 1 && s.CopiedMetadataOffset == 0 && s.MayHaveDivergedAt == 0 && !s.CopyIncomplete && !fetched
 	return handedOver || s.Role == pair.Fenced
 }
 
@@ -298,14 +305,14 @@ func (p *planner) checkLeaveOut() {
 }
 
 // advice names the partitions that are much older than the others.
-func (c *Cutting) advice(v *View) (out []string) {
+func (c *CutState) advice(v *View) (out []string) {
 	var newest int64
 	for _, r := range v.Reports {
-		newest = max(newest, r.Claim.Through)
+		newest = max(newest, r.Claim.CompleteUntil)
 	}
 	behind := v.partitions(func(r Report) bool {
-		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).Through
-		counts := through > 0 && through >= v.State.Through.Kept && !c.leavesOut(p)
+		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).CompleteUntil
+		counts := through > 0 && through >= v.State.Progress.EarliestCut && !c.leavesOut(p)
 		return counts && newest-through > stuckAfter.Milliseconds()
 	})
 	if behind != nil {
@@ -318,9 +325,9 @@ func nextOfPromotion(v *View) *Command {
 	if v.Reports == nil {
 		return nil
 	}
-	c := CuttingOf(v.Image)
+	c := CutStateOf(v.Image)
 	switch {
-	case c == nil || !v.State.Cutting():
+	case c == nil || !v.State.CutPending():
 		return finishPromotion(v, c)
 	case !c.Found:
 		return c.store(v)
@@ -346,7 +353,7 @@ const (
 )
 
 // mustWait notes the partitions that fail, and reports whether one of them may still recover.
-func (c *Cutting) mustWait(v *View, kind failureKind, fails func(Report) bool) (waits bool) {
+func (c *CutState) mustWait(v *View, kind failureKind, fails func(Report) bool) (waits bool) {
 	accepted := setOf(c.Failed)
 	for _, r := range v.Reports {
 		id := failure{r.TopicIDPartition, kind}
@@ -357,7 +364,7 @@ func (c *Cutting) mustWait(v *View, kind failureKind, fails func(Report) bool) (
 		if v.Failures[id].IsZero() {
 			v.Failures[id] = v.Now
 		}
-		lasting := v.Now.Sub(v.Failures[id]) >= CutLimit && !r.Retrying
+		lasting := v.Now.Sub(v.Failures[id]) >= CutLimit && !r.CutRetrying
 		givenUp := accepted[Name(v.Image, id.partition)] || lasting
 		waits = waits || !givenUp
 	}
@@ -365,8 +372,8 @@ func (c *Cutting) mustWait(v *View, kind failureKind, fails func(Report) bool) (
 }
 
 // store is step 2. An election after it must not shorten a log, so it waits for level replicas.
-func (c *Cutting) store(v *View) *Command {
-	uneven := func(r Report) bool { return !r.Level }
+func (c *CutState) store(v *View) *Command {
+	uneven := func(r Report) bool { return !r.ISRCaughtUp }
 	unread := func(r Report) bool { return v.Logs.Unread()[NameOf(v.Image, r.TopicIDPartition)] != "" }
 	if c.mustWait(v, notLevel, uneven) {
 		return nil
@@ -375,19 +382,19 @@ func (c *Cutting) store(v *View) *Command {
 	if c.mustWait(v, notRead, unread) {
 		return nil
 	}
-	c.Failed = v.partitions(func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
+	c.Failed = v.partitions(func(r Report) bool { return r.LeaderEpoch == kafka.NoLeaderEpoch || r.Damaged || unread(r) })
 	unnamed := setOf(c.nameGroups(v))
 	if c.mustWait(v, notNamed, func(r Report) bool { return unnamed[Name(v.Image, r.TopicIDPartition)] }) {
 		return nil
 	}
-	keptCuts := keptCutsWith(v.Image, forKept(&c.Cut, v.State.Promotion.Epoch))
-	return &Command{State: new(v.State), Cut: c, Deletions: c.deletions.list(), KeptCuts: keptCuts, Why: "the cut is found"}
+	keptCuts := keptCutsWith(v.Image, forKept(&c.Cut, v.State.Promotion.FirstLeaderEpoch))
+	return &Command{State: new(v.State), Cut: c, Deletions: c.deletions.list(), KeptCuts: keptCuts, Reason: "the cut is found"}
 }
 
 // awaitRewrites is step 3. A leader that is still at work may take any time.
-func (c *Cutting) awaitRewrites(v *View) *Command {
+func (c *CutState) awaitRewrites(v *View) *Command {
 	s := v.State
-	fails := func(r Report) bool { return r.Epoch == kafka.NoLeaderEpoch || r.Problem != "" }
+	fails := func(r Report) bool { return r.LeaderEpoch == kafka.NoLeaderEpoch || r.Problem != "" }
 	var resigned []Report
 	var uncut []string
 	waits := c.mustWait(v, notRewritten, fails)
@@ -395,7 +402,7 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 		switch {
 		case r.Resigned:
 			resigned = append(resigned, r)
-		case r.Cut && r.Level:
+		case r.CutApplied && r.ISRCaughtUp:
 		case fails(r):
 			uncut = append(uncut, fmt.Sprintf("%s (%s)", Name(v.Image, r.TopicIDPartition), r.Problem))
 			c.Uncut = append(c.Uncut, NameOf(v.Image, r.TopicIDPartition))
@@ -412,22 +419,22 @@ func (c *Cutting) awaitRewrites(v *View) *Command {
 		add(&c.Doubts, "These partitions may keep commits that the cut aborts in the others: %s.", few(uncut))
 	}
 	c.Bounds, c.Starts, c.Failed = nil, nil, nil
-	s.Promotion.Cutting, s.Promotion.CutEpoch = false, s.Promotion.Epoch
-	return &Command{State: &s, Cut: c, Step: pair.FreeEpochs + 1, Why: "the logs are cut"}
+	s.Promotion.CutPending, s.Promotion.CutEpoch = false, s.Promotion.FirstLeaderEpoch
+	return &Command{State: &s, Cut: c, EpochStep: pair.FreeEpochs + 1, Reason: "the logs are cut"}
 }
 
 // describeCutting says what steps 2 and 3 wait for.
 func describeCutting(v *View) (out []string) {
-	if names := v.partitions(func(r Report) bool { return !r.Cut || !r.Level }); names != nil {
+	if names := v.partitions(func(r Report) bool { return !r.CutApplied || !r.ISRCaughtUp }); names != nil {
 		add(&out, "The promotion is cutting the logs, and waits for the replicas of: %s. It gives up a partition that fails for %v.", few(names), CutLimit)
 	}
 	return out
 }
 
 // finishPromotion is step 5. cutting is nil in a promotion that 0.4.0 has stored.
-func finishPromotion(v *View, cutting *Cutting) *Command {
+func finishPromotion(v *View, cutting *CutState) *Command {
 	s := v.State
-	c := &Command{State: &s, Release: true, Receipt: []pair.Fork{}, Reached: []pair.Fork{}, Why: "the promotion is complete"}
+	c := &Command{State: &s, ConfirmPrimary: true, Receipt: []pair.Fork{}, ReachedEnds: []pair.Fork{}, Reason: "the promotion is complete"}
 	completed := map[kafka.TopicPartition]int64{}
 	if cutting != nil {
 		for _, commit := range cutting.Commits {
@@ -435,22 +442,22 @@ func finishPromotion(v *View, cutting *Cutting) *Command {
 		}
 	}
 	for _, r := range v.Reports {
-		if !r.Settled && v.Unchanged < settleLimit {
+		if !r.FullyCommitted && v.StateAge < settleLimit {
 			return nil
 		}
-		if r.End == pair.UnknownEnd {
-			r.LastEpoch = s.Epoch - 1
+		if r.EndOffset == pair.UnknownEnd {
+			r.LastEpoch = s.FirstLeaderEpoch - 1
 		}
-		r.Unsettled, r.Complete = !r.Settled, max(r.Complete, s.Through.Local)
-		r.Aborted = max(r.Aborted-completed[NameOf(v.Image, r.TopicIDPartition)], 0) // it counts all markers
+		r.EndMayBeLower, r.CaughtUpAt = !r.FullyCommitted, max(r.CaughtUpAt, s.Progress.LocalCaughtUpAt)
+		r.AbortedTxns = max(r.AbortedTxns-completed[NameOf(v.Image, r.TopicIDPartition)], 0) // it counts all markers
 		c.Receipt = append(c.Receipt, r.Fork)
 		// Kafka doesn't say which IDs it has handed out. A client can make one up, hence the limit.
-		if s.Kafka && r.Producer >= s.ProducerBase && r.Producer < 1<<62 {
-			s.FirstProducer = max(s.FirstProducer, baseAbove(r.Producer))
+		if s.PeerIsKafka && r.MaxProducerID >= s.ProducerIDBase && r.MaxProducerID < 1<<62 {
+			s.FirstProducerID = max(s.FirstProducerID, baseAbove(r.MaxProducerID))
 		}
 	}
 	c.Receipt = append(c.Receipt, v.keptForks()...)
-	s.Role, s.Promotion.Producer = pair.Primary, s.FirstProducer
+	s.Role, s.Promotion.FirstProducerID = pair.Primary, s.FirstProducerID
 	if s.Detaching {
 		s.Role, s.Detaching = pair.None, false
 	}

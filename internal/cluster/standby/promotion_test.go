@@ -33,10 +33,10 @@ const noon = 12 * 3600_000
 
 // lostSource returns a standby at noon, whose only partition is a second old.
 func lostSource(t *testing.T) *View {
-	r := Report{Level: true, Claim: Claim{Through: noon - 1000, Committed: noon - 1000}}
-	r.TopicID, r.Complete = metadatatest.TopicID(1), noon
+	r := Report{ISRCaughtUp: true, Claim: Claim{CompleteUntil: noon - 1000, CommittedUntil: noon - 1000}}
+	r.TopicID, r.CaughtUpAt = metadatatest.TopicID(1), noon
 	return &View{
-		Now: time.UnixMilli(noon), Image: imageOf(t, orders("a", "b")...), Reports: []Report{r}, Listed: noon, Logs: emptyLogs{},
+		Now: time.UnixMilli(noon), Image: imageOf(t, orders("a", "b")...), Reports: []Report{r}, AllPartitionsAt: noon, Logs: emptyLogs{},
 		State: pair.State{Version: 1, Role: pair.Standby},
 	}
 }
@@ -56,13 +56,13 @@ func TestPlanOfCut(t *testing.T) {
 	f("leaves out orders-0 (--leave-out", asItIs, "orders")
 	f("go back to 1970-01-01 12:00:00.000", asItIs, "orders-0")
 	f("no such topic or partition", asItIs, "orders-1")
-	f("orders-0 (it has no leader)", func(v *View) { v.Reports[0].Epoch = kafka.NoLeaderEpoch })
+	f("orders-0 (it has no leader)", func(v *View) { v.Reports[0].LeaderEpoch = kafka.NoLeaderEpoch })
 	f("orders-0 (its copy is not complete)", func(v *View) { v.Reports[0].Claim = Claim{} })
 	f("Some copies are not complete", func(v *View) { v.Reports[0].Claim = Claim{} })
-	f("more than 6 hours behind", func(v *View) { v.State.Through.Kept = noon })
+	f("more than 6 hours behind", func(v *View) { v.State.Progress.EarliestCut = noon })
 	f("orders-0 (corrupt)", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "corrupt"} })
-	f("orders-0 have crashed", func(v *View) { v.Reports[0].Claim.Crashed = true })
-	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.Thinned = noon })
+	f("orders-0 have crashed", func(v *View) { v.Reports[0].Claim.UncleanShutdown = true })
+	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.RecordsRemovedAt = noon })
 	f("could not read all logs", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "late"} })
 	f("hasn't shown its time", func(v *View) { v.Clocks = Clocks{} })
 	moved := func(v *View) {
@@ -75,9 +75,9 @@ func TestPlanOfCut(t *testing.T) {
 func TestCutGivesUpOnlyWhatFails(t *testing.T) {
 	f := func(problem string, waited time.Duration, failed []string, goesOn bool) {
 		t.Helper()
-		v, cutting := lostSource(t), &Cutting{Failed: failed}
-		v.Reports[0].Problem, v.Unchanged, v.Failures = problem, time.Hour, Failures{}
-		(&Cutting{}).awaitRewrites(v)
+		v, cutting := lostSource(t), &CutState{Failed: failed}
+		v.Reports[0].Problem, v.StateAge, v.Failures = problem, time.Hour, Failures{}
+		(&CutState{}).awaitRewrites(v)
 		v.Now = v.Now.Add(waited)
 		if c := cutting.awaitRewrites(v); (c != nil) != goesOn || strings.Contains(fmt.Sprint(cutting.Doubts), "orders-0") != goesOn {
 			t.Errorf("got %+v, with the doubts %q", c, cutting.Doubts)
@@ -91,28 +91,28 @@ func TestCutGivesUpOnlyWhatFails(t *testing.T) {
 
 func TestCutAwaitsRetry(t *testing.T) {
 	v := lostSource(t)
-	v.Reports[0].Problem, v.Reports[0].Retrying, v.Failures = "the disk is full", true, Failures{}
-	new(Cutting).awaitRewrites(v)
+	v.Reports[0].Problem, v.Reports[0].CutRetrying, v.Failures = "the disk is full", true, Failures{}
+	new(CutState).awaitRewrites(v)
 	v.Now = v.Now.Add(time.Hour)
-	if new(Cutting).awaitRewrites(v) != nil {
+	if new(CutState).awaitRewrites(v) != nil {
 		t.Error("it gave up during the retry")
 	}
-	if (&Cutting{Failed: []string{"orders-0"}}).awaitRewrites(v) == nil {
+	if (&CutState{Failed: []string{"orders-0"}}).awaitRewrites(v) == nil {
 		t.Error("it waits for a partition that had failed before")
 	}
-	v.Reports[0].Retrying = false
-	if new(Cutting).awaitRewrites(v) == nil {
+	v.Reports[0].CutRetrying = false
+	if new(CutState).awaitRewrites(v) == nil {
 		t.Error("it waits although the retry has failed")
 	}
 }
 
 func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
 	v := lostSource(t)
-	v.Waited = time.Hour
+	v.RoleAge = time.Hour
 	for behind, held := range map[time.Duration]time.Duration{time.Hour: time.Hour, holdLimit + time.Hour: 0} {
 		through := noon - behind.Milliseconds()
-		v.Reports[0].Claim = Claim{Through: through, Committed: through}
-		if got := v.through().Kept; got != noon-held.Milliseconds()-cut.StaleList || v.unprovenWarning() == nil {
+		v.Reports[0].Claim = Claim{CompleteUntil: through, CommittedUntil: through}
+		if got := v.progress().EarliestCut; got != noon-held.Milliseconds()-cut.StaleList || v.unprovenWarning() == nil {
 			t.Errorf("%v behind: it keeps %d ms, and warns %q", behind, noon-got, v.unprovenWarning())
 		}
 	}
@@ -120,24 +120,24 @@ func TestStuckCopyHoldsDeletionsForAWhile(t *testing.T) {
 
 func TestStuckCopyLeavesTheOthersTheirTime(t *testing.T) {
 	v := lostSource(t)
-	v.Reports[0].Claim.Committed = noon - cut.Margin
-	v.State = *StoreThrough(v).State
+	v.Reports[0].Claim.CommittedUntil = noon - cut.Margin
+	v.State = *StoreProgress(v).State
 	stuck, other := v.stored(kafka.TopicPartition{Topic: "orders"}), v.stored(kafka.TopicPartition{Topic: "ders"})
 	if stuck != noon-cut.Margin || other != noon {
-		t.Errorf("the state has %+v", v.State.Through)
+		t.Errorf("the state has %+v", v.State.Progress)
 	}
 }
 
 func TestSourceStamping(t *testing.T) {
-	type round = []pair.Stamping
-	const silent, yes, no = pair.MayStamp, pair.Stamps, pair.DoesNotStamp
-	f := func(name string, stored, want pair.Stamping, rounds ...round) {
+	type round = []pair.MarkerTime
+	const silent, yes, no = pair.MarkerTimeUnknown, pair.MarkerTimeOfDecision, pair.MarkerTimeOfAppend
+	f := func(name string, stored, want pair.MarkerTime, rounds ...round) {
 		t.Helper()
-		v := View{State: pair.State{Through: pair.Through{Stamping: stored}}}
+		v := View{State: pair.State{Progress: pair.CopyProgress{MarkerTime: stored}}}
 		for _, answers := range rounds {
-			v.Stampings = v.Stampings.After([]describe.Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
+			v.MarkerTimes = v.MarkerTimes.After([]describe.Broker{{ID: 1}, {ID: 2}}[:len(answers)], answers)
 		}
-		if got := v.sourceStamping(); got != want {
+		if got := v.sourceMarkerTime(); got != want {
 			t.Errorf("%s: got %d, want %d", name, got, want)
 		}
 	}

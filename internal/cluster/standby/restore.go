@@ -30,26 +30,32 @@ const unfinishedAdvice = "The cluster serves no clients until highwater backup r
 // DescribeRestore says in a sentence which point a cluster is or was restored to.
 func DescribeRestore(r pair.Restore) string {
 	verb := "is being"
-	if r.Finished != 0 {
+	if r.FinishedAt != 0 {
 		verb = "was"
 	}
-	return fmt.Sprintf("This cluster %s restored to point %s of cluster %s.", verb, r.Point, r.Cluster)
+	return fmt.Sprintf("This cluster %s restored to point %s of cluster %s.", verb, r.PointID, r.SourceClusterID)
 }
 
 // RestoreView is what a broker knows when it decides on a RestoreOrder.
 type RestoreView struct {
 	*View
+	// Operator has sent the order. The plan checks that the restored ACLs don't lock it out.
 	Operator Login
-	Surveys  []Survey // of the unfenced brokers
-	// Synced has their answers to RestoreSync. Only FinishRestore needs them.
-	Synced map[kafka.BrokerID][]ReplicaLog
+	// Surveys has one for each unfenced broker.
+	Surveys []Survey
+	// SyncedLogs has their answers to RestoreSync. FinishRestore waits until these show the point's
+	// offsets.
+	SyncedLogs map[kafka.BrokerID][]ReplicaLog
 }
 
 // RestoreDecision is the result of a RestoreOrder.
 type RestoreDecision struct {
-	Plan    // its Risks are all about wider access
+	Plan // its Risks are all about wider access
+	// Command is for the controller. It is nil if the order is refused, or there is nothing to do
+	// now.
 	Command *Command
-	Waiting string // as in a RestoreAnswer
+	// Waiting is as in a RestoreAnswer.
+	Waiting string
 }
 
 type restorer struct {
@@ -62,8 +68,8 @@ type restorer struct {
 // DecideRestore returns the plan of a restore, and the next command for an order.
 func DecideRestore(v *RestoreView, o *RestoreOrder) RestoreDecision {
 	r := &restorer{RestoreView: v, order: o}
-	finished := v.State.Restore.Point == o.Point.Point && v.State.Restore.Finished != 0
-	if finished && v.State.Version != o.Version {
+	finished := v.State.Restore.PointID == o.Point.PointID && v.State.Restore.FinishedAt != 0
+	if finished && v.State.Version != o.StateVersion {
 		return r.RestoreDecision // the order was repeated, or a second tool was faster
 	}
 	r.plan()
@@ -75,7 +81,7 @@ func DecideRestore(v *RestoreView, o *RestoreOrder) RestoreDecision {
 	case v.State.Role != pair.Restoring:
 		r.begin()
 	case !Diff(v.Image, v.State, r.withoutQuotas()).Empty():
-		r.Command = &Command{State: new(v.State), Catalog: r.withoutQuotas(), Factor: o.Factor}
+		r.Command = &Command{State: new(v.State), Catalog: r.withoutQuotas(), ReplicationFactor: o.ReplicationFactor}
 		r.Waiting = "the topics are being created"
 	case o.Verb == FinishRestore:
 		r.finish()
@@ -84,13 +90,13 @@ func DecideRestore(v *RestoreView, o *RestoreOrder) RestoreDecision {
 }
 
 func (r *restorer) begin() {
-	if r.State.Version != r.order.Version {
+	if r.State.Version != r.order.StateVersion {
 		add(&r.Obstacles, "The cluster's role has changed since the plan was shown.")
 		return
 	}
 	s := pair.State{Version: r.State.Version, Role: pair.Restoring, Restore: r.order.Point}
-	s.Restore.Finished, s.OwnUsers = 0, r.ownUsers()
-	r.Command = &Command{State: &s, Receipt: []pair.Fork{}, Cut: &Cutting{}, Why: "restore by " + r.Operator.Principal}
+	s.Restore.FinishedAt, s.OwnUsers = 0, r.ownUsers()
+	r.Command = &Command{State: &s, Receipt: []pair.Fork{}, Cut: &CutState{}, Reason: "restore by " + r.Operator.Principal}
 	r.Waiting = "the restore begins"
 }
 
@@ -110,7 +116,7 @@ func diffForRestore(img *metadata.Image, s pair.State, c *describe.Catalog) *Cha
 	}
 	for _, id := range c.Gone {
 		if t := img.TopicByID(id); t != nil {
-			d.Remove = append(d.Remove, t)
+			d.RemoveTopics = append(d.RemoveTopics, t)
 		}
 	}
 	d.setFlag(img, describe.ClusterDefaults, holdKey, true)
@@ -161,12 +167,12 @@ func (r *restorer) finish() {
 		return
 	}
 	s, now := r.State, r.Now.UnixMilli()
-	s.Role, s.Restore.Finished, s.OwnUsers = pair.None, now, nil
-	s.FirstProducer = baseAbove(max(min(r.catalog.NextProducer, MaxRestoredProducer), r.Image.NextProducerID()))
-	s.Promotion = pair.Promotion{Time: now, Producer: s.FirstProducer}
+	s.Role, s.Restore.FinishedAt, s.OwnUsers = pair.None, now, nil
+	s.FirstProducerID = baseAbove(max(min(r.catalog.NextProducer, MaxRestoredProducer), r.Image.NextProducerID()))
+	s.Promotion = pair.Promotion{Time: now, FirstProducerID: s.FirstProducerID}
 	r.Command = &Command{
-		State: &s, Step: promotionStep, Receipt: receipt, Catalog: &describe.Catalog{Quotas: r.catalog.Quotas, Gone: r.order.Excluded},
-		Why: "the restore is complete",
+		State: &s, EpochStep: promotionStep, Receipt: receipt, Catalog: &describe.Catalog{Quotas: r.catalog.Quotas, Gone: r.order.Excluded},
+		Reason: "the restore is complete",
 	}
 }
 
@@ -176,10 +182,10 @@ type replicaLogs map[kafka.BrokerID]ReplicaLog
 // compareLogs returns the ends of the logs, and the names of the unfinished ones by the reason.
 func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]string) {
 	goals, logs := map[kafka.TopicIDPartition]Extent{}, map[kafka.TopicIDPartition]replicaLogs{}
-	for _, goal := range r.order.Goals {
+	for _, goal := range r.order.WantedOffsets {
 		goals[goal.TopicIDPartition], logs[goal.TopicIDPartition] = goal, replicaLogs{}
 	}
-	for broker, all := range r.Synced { // in any order
+	for broker, all := range r.SyncedLogs { // in any order
 		for _, l := range all {
 			if replicas := logs[l.TopicIDPartition]; replicas != nil {
 				replicas[broker] = l
@@ -197,7 +203,7 @@ func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]stri
 				unfinished[why] = append(unfinished[why], Name(r.Image, id))
 			}
 			leader := logs[id][p.Leader]
-			ends = append(ends, pair.Fork{TopicIDPartition: id, End: leader.End, SourceEnd: leader.End, LastEpoch: leader.LastEpoch})
+			ends = append(ends, pair.Fork{TopicIDPartition: id, EndOffset: leader.EndOffset, SourceHighWatermark: leader.EndOffset, LastEpoch: leader.LastEpoch})
 		}
 	}
 	return ends, unfinished
@@ -206,7 +212,7 @@ func (r *restorer) compareLogs() (ends []pair.Fork, unfinished map[string][]stri
 // whyUnfinished returns "" if no clean election can take a part of the goal away.
 func (logs replicaLogs) whyUnfinished(p *metadata.Partition, goal Extent) string {
 	leader, answered := logs[p.Leader]
-	if !answered || leader.Epoch != p.LeaderEpoch {
+	if !answered || leader.LeaderEpoch != p.LeaderEpoch {
 		return "no leader answers for"
 	}
 	for _, id := range p.ISR {
@@ -217,7 +223,7 @@ func (logs replicaLogs) whyUnfinished(p *metadata.Partition, goal Extent) string
 			return fmt.Sprintf("broker %d doesn't have the point's offsets in", id)
 		}
 	}
-	if !leader.Settled {
+	if !leader.FullyCommitted {
 		return "too few replicas are in sync for"
 	}
 	return ""

@@ -54,7 +54,7 @@ func (r *restorer) checkAccess() {
 	}
 	if c.HasCustomAuthorizer() {
 		add(&r.Risks, "The original had the authorizer %s, which may have closed topics by rules that the point lacks.", c.Defaults[describe.AuthorizerKey])
-	} else if r.order.WasOpen {
+	} else if r.order.HadNoAuthorizer {
 		return
 	}
 	if unguarded != nil {

@@ -46,8 +46,8 @@ func (r *restorer) plan() {
 		r.checkTarget()
 	case s.Role != pair.Restoring:
 		add(&r.Obstacles, "This cluster is part of a pair, as %s. Restore into a new cluster.", s.Role)
-	case s.Restore.Point != r.order.Point.Point:
-		add(&r.Obstacles, "%s To continue, repeat the command with that store, with --point %s, and without --at. %s", DescribeRestore(s.Restore), s.Restore.Point, StartOverAdvice)
+	case s.Restore.PointID != r.order.Point.PointID:
+		add(&r.Obstacles, "%s To continue, repeat the command with that store, with --point %s, and without --at. %s", DescribeRestore(s.Restore), s.Restore.PointID, StartOverAdvice)
 	}
 	r.checkCatalog()
 	r.adaptCatalog()
@@ -64,8 +64,8 @@ func (r *restorer) checkTarget() {
 		add(&r.Obstacles, "A restore needs an empty cluster, but %v. Format a new cluster, and keep clients away from it. To restore one topic here, use --topic.", err)
 		return // the advice below would harm a cluster that is in use
 	}
-	if r.Cluster == r.order.Point.Cluster {
-		add(&r.Obstacles, "This cluster has the original's cluster id %s, so the original's nodes and backups couldn't tell the two apart. Format a new cluster with another id.", r.Cluster)
+	if r.ClusterID == r.order.Point.SourceClusterID {
+		add(&r.Obstacles, "This cluster has the original's cluster id %s, so the original's nodes and backups couldn't tell the two apart. Format a new cluster with another id.", r.ClusterID)
 	}
 	if slices.ContainsFunc(c.Topics, func(t describe.Topic) bool { return kept.Has(img, t.ID) }) {
 		add(&r.Obstacles, "This cluster keeps deleted topics of the point for highwater undelete. Restore into a new cluster.")
@@ -78,8 +78,8 @@ func (r *restorer) checkTarget() {
 			add(&r.Obstacles, "Broker %d is not running. Start it, or unregister it with kafka-cluster.sh.", b.ID)
 		}
 	}
-	if brokers := len(slices.Collect(img.Brokers())); r.order.Factor > brokers {
-		add(&r.Obstacles, "--replication-factor is %d, but the number of brokers is %d.", r.order.Factor, brokers)
+	if brokers := len(slices.Collect(img.Brokers())); r.order.ReplicationFactor > brokers {
+		add(&r.Obstacles, "--replication-factor is %d, but the number of brokers is %d.", r.order.ReplicationFactor, brokers)
 	}
 	for _, name := range clientFeatures {
 		if level := c.Features[name]; level > img.FeatureLevel(name) {
@@ -93,7 +93,7 @@ func (r *restorer) checkTarget() {
 
 // checkCatalog refuses topics that no cluster can have had.
 func (r *restorer) checkCatalog() {
-	if id := r.order.Point.Point; id == "" {
+	if id := r.order.Point.PointID; id == "" {
 		add(&r.Obstacles, "The point has no ID.")
 	}
 	ids, names := map[kafka.TopicID]bool{}, map[string]bool{}
@@ -172,16 +172,16 @@ func (d defaults) forLogs() map[string]string {
 // noteReplicas names the topics that won't have the number of replicas that the operator expects.
 func (r *restorer) noteReplicas() {
 	brokers := len(slices.Collect(r.Image.Brokers()))
-	usual, _ := strconv.Atoi(defaultOf(r.Image, r.Static, "default.replication.factor")) // checked at the start
+	usual, _ := strconv.Atoi(defaultOf(r.Image, r.StaticConfig, "default.replication.factor")) // checked at the start
 	usual = min(usual, brokers)
 	var unchanged, fewer, more []string
 	for _, t := range r.catalog.Topics {
 		switch own := r.Image.TopicByID(t.ID); {
 		case own != nil:
-			if r.order.Factor != 0 && !hasFactor(own, r.order.Factor) {
+			if r.order.ReplicationFactor != 0 && !hasFactor(own, r.order.ReplicationFactor) {
 				unchanged = append(unchanged, t.Name)
 			}
-		case r.order.Factor != 0:
+		case r.order.ReplicationFactor != 0:
 		case t.Factor > brokers:
 			fewer = append(fewer, t.Name)
 		case t.Factor < usual:
@@ -189,7 +189,7 @@ func (r *restorer) noteReplicas() {
 		}
 	}
 	if unchanged != nil {
-		add(&r.Notes, "--replication-factor %d doesn't apply to these topics, because they exist already. Reassign their partitions after the restore: %s.", r.order.Factor, few(unchanged))
+		add(&r.Notes, "--replication-factor %d doesn't apply to these topics, because they exist already. Reassign their partitions after the restore: %s.", r.order.ReplicationFactor, few(unchanged))
 	}
 	if more != nil {
 		add(&r.Notes, "With this cluster's default.replication.factor, these topics get %d replicas, which is more than they had: %s.", usual, few(more))
@@ -220,7 +220,7 @@ func (r *restorer) noteClusterConfigs() {
 		case Copied(describe.ClusterDefaults, e.Name), e.Name == holdKey:
 		case restoresSafeguard(r.Image, e.Name):
 			restored = append(restored, assignment)
-		case defaultOf(r.Image, r.Static, e.Name) != strings.TrimSpace(e.Value):
+		case defaultOf(r.Image, r.StaticConfig, e.Name) != strings.TrimSpace(e.Value):
 			dropped = append(dropped, assignment)
 		}
 	}
@@ -242,7 +242,7 @@ func (r *restorer) noteDifferences() {
 	if names := r.ownUsers(); names != nil {
 		add(&r.Notes, "These SCRAM users keep the passwords that they have in this cluster: %s.", few(names))
 	}
-	own := defaultsOf(r.Image, r.Static)
+	own := defaultsOf(r.Image, r.StaticConfig)
 	for _, key := range []string{"min.insync.replicas", "offsets.retention.minutes"} {
 		if value := c.Defaults[key]; value != "" && value != own[key] {
 			add(&r.Notes, "%s was %s in the original, but is %s here.", key, value, own[key])

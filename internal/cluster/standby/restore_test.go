@@ -30,7 +30,7 @@ type restoreCase struct {
 
 func decideRestore(t *testing.T, change func(*restoreCase)) (*View, RestoreDecision) {
 	c := &restoreCase{operator: "User:admin", static: map[string]string{describe.AuthorizerKey: config.StandardAuthorizer}}
-	c.Verb, c.Point = PrepareRestore, pair.Restore{Point: "first", Cluster: "east"}
+	c.Verb, c.Point = PrepareRestore, pair.Restore{PointID: "first", SourceClusterID: "east"}
 	c.Catalog = *CatalogOf(metadata.Empty(), c.static)
 	c.Catalog.Topics = []describe.Topic{{ID: kafka.TopicID{1}, Name: "orders", Leaders: make([]describe.Leader, 1)}}
 	change(c)
@@ -41,7 +41,7 @@ func decideRestore(t *testing.T, change func(*restoreCase)) (*View, RestoreDecis
 		}
 	}
 	img, _ := delta.Apply()
-	v := &View{Now: time.Unix(1, 0), Cluster: "west", Image: img, State: pair.Of(img), Static: c.static}
+	v := &View{Now: time.Unix(1, 0), ClusterID: "west", Image: img, State: pair.Of(img), StaticConfig: c.static}
 	survey := SurveyOf(1, img, c.static)
 	survey.Logins = []Login{{Principal: "User:broker"}}
 	return v, DecideRestore(&RestoreView{View: v, Operator: Login{Principal: c.operator}, Surveys: []Survey{survey}}, &c.RestoreOrder)
@@ -89,17 +89,17 @@ func TestRestoreRefusals(t *testing.T) {
 	}
 	f("", func(*restoreCase) {})
 	f("has topics: own", func(c *restoreCase) { c.has(&schema.TopicRecord{Name: "own", TopicID: kafka.TopicID{2}}) })
-	f("the original's cluster id", func(c *restoreCase) { c.Point.Cluster = "west" })
+	f("the original's cluster id", func(c *restoreCase) { c.Point.SourceClusterID = "west" })
 	f("--feature share.version=1", func(c *restoreCase) { c.Catalog.Features["share.version"] = 1 })
-	f("--replication-factor is 2", func(c *restoreCase) { c.Factor = 2 })
+	f("--replication-factor is 2", func(c *restoreCase) { c.ReplicationFactor = 2 })
 	f("part of a pair", func(c *restoreCase) { c.has(pair.State{Role: pair.Primary}.Record()) })
 	f("role has changed", func(c *restoreCase) { c.has(pair.State{Version: 7}.Record()) })
-	f("format them again", func(c *restoreCase) { c.hasBegun(); c.Point.Point = "second" })
+	f("format them again", func(c *restoreCase) { c.hasBegun(); c.Point.PointID = "second" })
 	f("is not valid", func(c *restoreCase) { c.Catalog.Topics = append(c.Catalog.Topics, c.Catalog.Topics...) })
 
 	f("have no authorizer", func(c *restoreCase) { clear(c.static) })
 	f("have no authorizer", func(c *restoreCase) { clear(c.static); c.hasBegun() })
-	f("", func(c *restoreCase) { clear(c.static); c.WasOpen = true })
+	f("", func(c *restoreCase) { clear(c.static); c.HadNoAuthorizer = true })
 	f("", func(c *restoreCase) { clear(c.static); c.AllowWiderAccess = true })
 	f("topics without ACLs", func(c *restoreCase) { c.static[describe.EveryoneKey] = "true" })
 	f("topics without ACLs", func(c *restoreCase) { c.bothLenient(); c.Catalog.NoACLs = true })
@@ -139,8 +139,8 @@ func TestRestoreMetadata(t *testing.T) {
 		config := r.(*schema.ConfigRecord)
 		got += fmt.Sprintf("%s=%s ", config.Name, *config.Value)
 	}
-	if want := holdKey + "=true log.cleanup.policy=delete log.retention.ms=604800000 "; got != want || len(changes.Grow) != 1 {
-		t.Errorf("got %q and the topics %v, want %q", got, changes.Grow, want)
+	if want := holdKey + "=true log.cleanup.policy=delete log.retention.ms=604800000 "; got != want || len(changes.GrowTopics) != 1 {
+		t.Errorf("got %q and the topics %v, want %q", got, changes.GrowTopics, want)
 	}
 }
 
@@ -172,13 +172,13 @@ func TestRestoreNotes(t *testing.T) {
 	f("--replication-factor 2 doesn't apply", "", func(c *restoreCase) {
 		c.has(metadatatest.Topic(1, "orders"))
 		c.has(metadatatest.Partition(1, 0, 1))
-		c.Factor, c.Catalog.Topics[0].ID = 2, metadatatest.TopicID(1)
+		c.ReplicationFactor, c.Catalog.Topics[0].ID = 2, metadatatest.TopicID(1)
 	})
 }
 
 func TestStandbyOfRestoredCluster(t *testing.T) {
-	source := imageOf(t, pair.State{Restore: pair.Restore{Point: "first", Cluster: "east", Finished: 5}}.Record())
-	if p, c := follow(metadata.Empty(), source); c == nil || c.State.Restore != (pair.Restore{Finished: 5}) {
+	source := imageOf(t, pair.State{Restore: pair.Restore{PointID: "first", SourceClusterID: "east", FinishedAt: 5}}.Record())
+	if p, c := follow(metadata.Empty(), source); c == nil || c.State.Restore != (pair.Restore{FinishedAt: 5}) {
 		t.Errorf("got %v and the command %v", p, c)
 	}
 }

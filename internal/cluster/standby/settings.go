@@ -25,7 +25,7 @@ func settingsOf(img *metadata.Image, static map[string]string) describe.Settings
 // differentSettings names the configs in which the clusters differ. It leaves out the values,
 // because the reader of a status may lack DescribeConfigs.
 func differentSettings(v *View, c *describe.Catalog) (out []string) {
-	own, source := settingsOf(v.Image, v.Static), c.Settings
+	own, source := settingsOf(v.Image, v.StaticConfig), c.Settings
 	if _, shown := source[describe.SuperUsersKey]; !shown && c.Defaults[describe.AuthorizerKey] != "" {
 		add(&out, "The source doesn't show %s and %s. Compare them yourself.", describe.SuperUsersKey, describe.EveryoneKey)
 	} else if shown && !slices.Equal(own.SuperUsers(), source.SuperUsers()) {

@@ -15,9 +15,9 @@ import (
 func TestWeakerAccessRules(t *testing.T) {
 	f := func(verb string, own defaults, source *describe.Catalog, refused bool) {
 		t.Helper()
-		v := &View{Image: metadata.Empty(), Static: own, Peer: &Answer{Catalog: source}}
+		v := &View{Image: metadata.Empty(), StaticConfig: own, Peer: &Answer{Catalog: source}}
 		if verb != Follow {
-			v.State, v.Peer.State.Role = pair.State{Version: 1, Role: pair.Standby, Defaults: source.Defaults}, pair.Primary
+			v.State, v.Peer.State.Role = pair.State{Version: 1, Role: pair.Standby, SourceDefaults: source.Defaults}, pair.Primary
 			if s := Describe(v); (len(s.Findings()) > 0) != refused {
 				t.Errorf("status %+v", s)
 			}
@@ -48,7 +48,7 @@ func TestWeakerAccessRules(t *testing.T) {
 func TestDifferentSettings(t *testing.T) {
 	f := func(own defaults, source *describe.Catalog, want string) {
 		t.Helper()
-		if got := fmt.Sprint(notes(&View{Image: metadata.Empty(), Static: own}, pair.State{}, source)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(notes(&View{Image: metadata.Empty(), StaticConfig: own}, pair.State{}, source)); !strings.Contains(got, want) {
 			t.Errorf("the notes are %s; want %q", got, want)
 		}
 	}
@@ -78,7 +78,7 @@ func TestRejoinNamesWiderAccess(t *testing.T) {
 	f := func(own defaults, want string) {
 		t.Helper()
 		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), closed), State: pair.State{Role: pair.Primary}}
-		v := &View{Image: metadata.Empty(), Static: own, State: pair.State{Version: 1, Role: pair.Fenced}, Peer: peer}
+		v := &View{Image: metadata.Empty(), StaticConfig: own, State: pair.State{Version: 1, Role: pair.Fenced}, Peer: peer}
 		if p, c := Decide(v, Order{Verb: Rejoin}, kafka.UUID{}); c == nil || !strings.Contains(fmt.Sprint(p.Notes), want) {
 			t.Errorf("plan %+v; want a command, and the note %q", p, want)
 		}

@@ -63,7 +63,7 @@ func TestFollowRefuses(t *testing.T) {
 		deleted = append(deleted, r)
 	}
 	f(imageOf(t, deleted...), imageOf(t, orders("a", "b")...), "keeps deleted topics that the source may have too: orders")
-	for _, r := range (&pair.State{Epoch: 1}).WriteValues(metadata.Empty(), nil) { // after a detach
+	for _, r := range (&pair.State{FirstLeaderEpoch: 1}).WriteValues(metadata.Empty(), nil) { // after a detach
 		deleted = append(deleted, r)
 	}
 	f(imageOf(t, deleted...), empty, "keeps deleted topics that the source may have too: orders")
@@ -87,7 +87,7 @@ func TestMissingPermissionDeletesNothing(t *testing.T) {
 			t.Errorf("changes %+v", d)
 		}
 	}
-	if d := Diff(own, pair.State{}, &describe.Catalog{Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}); len(d.Remove) != 1 {
+	if d := Diff(own, pair.State{}, &describe.Catalog{Kafka: true, Gone: []kafka.TopicID{metadatatest.TopicID(1)}}); len(d.RemoveTopics) != 1 {
 		t.Error("a deleted topic stays")
 	}
 }
@@ -115,7 +115,7 @@ func TestOwnCatalogueOfTiers(t *testing.T) {
 
 func TestInternalTopicsComeAlone(t *testing.T) {
 	source := imageOf(t, append(orders("a", "b"), metadatatest.Topic(2, kafka.ConsumerOffsetsTopic), metadatatest.Partition(2, 0, 1))...)
-	if d := Diff(metadata.Empty(), pair.State{}, CatalogOf(source, nil)).Internal(); len(d.Grow) != 1 || len(d.Records) != 0 {
+	if d := Diff(metadata.Empty(), pair.State{}, CatalogOf(source, nil)).Internal(); len(d.GrowTopics) != 1 || len(d.Records) != 0 {
 		t.Errorf("changes %+v", d)
 	}
 }
@@ -124,11 +124,11 @@ func TestHarmfulDefaults(t *testing.T) {
 	f := func(own, source defaults, refused bool) {
 		t.Helper()
 		peer := &Answer{Catalog: CatalogOf(metadata.Empty(), source), State: pair.State{Role: pair.Primary}}
-		v := &View{Image: metadata.Empty(), Static: own, State: pair.State{Version: 1, Role: pair.Standby}, Peer: peer}
+		v := &View{Image: metadata.Empty(), StaticConfig: own, State: pair.State{Version: 1, Role: pair.Standby}, Peer: peer}
 		if p, c := Decide(v, Order{Verb: Switch}, kafka.UUID{}); (c == nil) != refused {
 			t.Errorf("plan %+v", p)
 		}
-		v.Peer, v.State.Defaults = nil, peer.Catalog.Defaults
+		v.Peer, v.State.SourceDefaults = nil, peer.Catalog.Defaults
 		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c == nil) != refused {
 			t.Errorf("plan %+v", p)
 		}
@@ -144,8 +144,8 @@ func TestHarmfulDefaults(t *testing.T) {
 
 func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 	lost := errors.New("no response")
-	for _, err := range []error{lost, Alive{lost}, describe.ErrDenied, ErrUnsupported} {
-		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, Unreached: err, Last: &describe.Catalog{Problems: []string{"not copied"}}}
+	for _, err := range []error{lost, AliveError{lost}, describe.ErrDenied, ErrUnsupported} {
+		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, PeerError: err, LastCatalog: &describe.Catalog{Problems: []string{"not copied"}}}
 		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c != nil) != (err == lost) || !slices.Contains(p.Notes, "not copied") {
 			t.Errorf("%v: plan %+v", err, p)
 		}
@@ -154,7 +154,7 @@ func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 
 func TestFollowAgainRefusesAFormattedSource(t *testing.T) {
 	for synced := range kafka.Offset(2) {
-		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, Synced: synced}, Peer: &Answer{Catalog: new(describe.Catalog)}}
+		v := &View{Image: metadata.Empty(), State: pair.State{Role: pair.Standby, Term: 1, CopiedMetadataOffset: synced}, Peer: &Answer{Catalog: new(describe.Catalog)}}
 		if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); (c == nil) != (synced > 0) {
 			t.Errorf("plan %+v", p)
 		}
@@ -178,14 +178,14 @@ func TestCompactionFollowsTheSource(t *testing.T) {
 }
 
 func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
-	fork := pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}, End: 5}
+	fork := pair.Fork{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}, EndOffset: 5}
 	var records []schema.Record
 	for _, r := range new(pair.State).Write(metadata.Empty(), map[pair.List][]pair.Fork{pair.Rewinds: {fork}}) {
 		records = append(records, r)
 	}
 	f := func(compacted, whole, ends bool) {
 		t.Helper()
-		r := Report{Fork: fork, Rewound: true, Settled: true, Compacted: compacted, Whole: whole}
+		r := Report{Fork: fork, Rewound: true, FullyCommitted: true, Compacted: compacted, FullISR: whole}
 		if c := tendCopies(&View{Image: imageOf(t, records...), Reports: []Report{r}}); (c != nil) != ends {
 			t.Errorf("got %+v", c)
 		}
@@ -196,8 +196,8 @@ func TestCompactedRewindWaitsForAllReplicas(t *testing.T) {
 }
 
 func TestUnsettledForkIsUncertain(t *testing.T) {
-	c := finishPromotion(&View{Image: imageOf(t), Unchanged: settleLimit, Reports: []Report{{Settled: true}, {}}}, nil)
-	if !c.Receipt[0].Certain() || c.Receipt[1].Certain() {
+	c := finishPromotion(&View{Image: imageOf(t), StateAge: settleLimit, Reports: []Report{{FullyCommitted: true}, {}}}, nil)
+	if !c.Receipt[0].EndIsCertain() || c.Receipt[1].EndIsCertain() {
 		t.Errorf("got %+v", c.Receipt)
 	}
 }
@@ -233,8 +233,8 @@ func TestHoldComesAndGoesWithTheConfigs(t *testing.T) {
 // Only the first changes after a rejoin keep topics for good, so they can't wait for the hold.
 func TestRejoinDuringHold(t *testing.T) {
 	for synced, want := range []int{1, 0} {
-		if d := Diff(imageOf(t, orders("a", "b")...), pair.State{Synced: kafka.Offset(synced)}, &describe.Catalog{Recovered: true}); len(d.Remove) != want {
-			t.Errorf("at offset %d, %d topics are removed", synced, len(d.Remove))
+		if d := Diff(imageOf(t, orders("a", "b")...), pair.State{CopiedMetadataOffset: kafka.Offset(synced)}, &describe.Catalog{Recovered: true}); len(d.RemoveTopics) != want {
+			t.Errorf("at offset %d, %d topics are removed", synced, len(d.RemoveTopics))
 		}
 	}
 }

@@ -16,32 +16,50 @@ import (
 
 // Status is what the tools show.
 type Status struct {
-	Role     pair.Role
-	Term     int64
-	Peer     string
-	PeerRole pair.Role // pair.Unknown if it doesn't answer
-	Waiting  bool      // a primary that doesn't serve yet
-	// Lag is the time since all copies were last known to be complete, in milliseconds. Behind
-	// counts the offsets that they are known to lack.
-	Lag, Behind int64
-	Rewinding   int  // partitions
-	Filling     bool // as in pair.State, or Damaged
+	Role          pair.Role
+	Term          int64
+	PeerClusterID string `json:"Peer"`
+	// PeerRole is pair.Unknown if the peer doesn't answer, and pair.None if it isn't in this pair.
+	PeerRole pair.Role
+	// AwaitsPeer marks a primary that serves nobody until its peer confirms that it wasn't
+	// promoted.
+	AwaitsPeer bool `json:"Waiting"`
+	// LagMs is the time since all copies were last known to have caught up. A promotion may lose
+	// all that the source took in it. Above LagLimit it is a finding.
+	LagMs int64 `json:"Lag"`
+	// LagOffsets counts the offsets that the copies are known to lack. A promotion loses at least
+	// these.
+	LagOffsets int64 `json:"Behind"`
+	// Rewinding counts the partitions that copy nothing until their replicas have truncated them.
+	Rewinding int
+	// CopyIncomplete means that a promotion may lose records of any age, whatever LagMs says. It is
+	// set with the field of pair.State, with Damaged, and while any copy begins again.
+	CopyIncomplete bool `json:"Filling"`
 	// Damaged means that the copy has lost records that it had.
 	Damaged bool `json:",omitempty"`
-	// Problems stand in the way of a switch. Notes name what isn't copied.
-	Problems, Notes []string
-	Warnings        []string `json:",omitempty"` // need a look, but stop nothing
-	Receipt         []Line   `json:",omitempty"`
-	// Cut describes the cut of that promotion, and Doubts what it may have torn.
-	Cut, Doubts []string `json:",omitempty"`
-	// WholeCut is Cut with all names in its lists. Lacking has the topics that were not copied.
-	WholeCut, Lacking []string     `json:",omitempty"`
-	Restore           pair.Restore `json:",omitzero"` // only while the role is pair.Restoring
+	// Problems stand in the way of a switch.
+	Problems []string
+	// Notes need no action. Most name what isn't copied.
+	Notes []string
+	// Warnings need a look, but stop nothing.
+	Warnings []string `json:",omitempty"`
+	// Receipt describes the last promotion. It and the next four fields need Query.WithDetails.
+	Receipt []ReceiptLine `json:",omitempty"`
+	// Cut describes the cut of that promotion in sentences.
+	Cut []string `json:",omitempty"`
+	// Doubts says what the cut may have torn.
+	Doubts []string `json:",omitempty"`
+	// VerboseCut is Cut with all names in its lists.
+	VerboseCut []string `json:"WholeCut,omitempty"`
+	// MissingTopics has those that were not copied when the promotion was ordered.
+	MissingTopics []string `json:"Lacking,omitempty"`
+	// Restore is only set while the role is pair.Restoring.
+	Restore pair.Restore `json:",omitzero"`
 }
 
-// Line is a line of a receipt.
-type Line struct {
-	Name string
+// ReceiptLine is a line of a receipt.
+type ReceiptLine struct {
+	Name string // of the partition, such as "orders-0"
 	pair.Fork
 }
 
@@ -56,11 +74,11 @@ func (s *Status) Summary() string {
 	case pair.Restoring:
 		return DescribeRestore(s.Restore)
 	case pair.Standby:
-		return fmt.Sprintf("This cluster is the standby of cluster %s in term %d, and %d ms behind.", s.Peer, s.Term, s.Lag)
+		return fmt.Sprintf("This cluster is the standby of cluster %s in term %d, and %d ms behind.", s.PeerClusterID, s.Term, s.LagMs)
 	case pair.Primary:
-		return fmt.Sprintf("This cluster is the primary in term %d. The role of its peer %s is %s.", s.Term, s.Peer, RoleName(s.PeerRole))
+		return fmt.Sprintf("This cluster is the primary in term %d. The role of its peer %s is %s.", s.Term, s.PeerClusterID, RoleName(s.PeerRole))
 	}
-	return fmt.Sprintf("This cluster is %s in term %d. The role of its peer %s is %s.", s.Role, s.Term, s.Peer, RoleName(s.PeerRole))
+	return fmt.Sprintf("This cluster is %s in term %d. The role of its peer %s is %s.", s.Role, s.Term, s.PeerClusterID, RoleName(s.PeerRole))
 }
 
 // ToolWarning returns what a reader must know before running a remedy for this cluster, or "".
@@ -80,10 +98,10 @@ func (s *Status) Loss() string {
 	if s.Damaged {
 		return "The copy has damaged or missing records. A promotion may lose records of any age."
 	}
-	if s.Filling {
-		return fmt.Sprintf("The copy is still being filled. A promotion would lose at least %d records, and may lose records of any age.", s.Behind)
+	if s.CopyIncomplete {
+		return fmt.Sprintf("The copy is still being filled. A promotion would lose at least %d records, and may lose records of any age.", s.LagOffsets)
 	}
-	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.Behind, s.Lag)
+	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.LagOffsets, s.LagMs)
 }
 
 // Findings returns the problems and warnings, and the lag if it is one.
@@ -91,7 +109,7 @@ func (s *Status) Findings() []string {
 	if s.Role == pair.Restoring { // not in Problems, because the alerts of a pair count those
 		return []string{unfinishedAdvice}
 	}
-	if s.Lag > LagLimit.Milliseconds() {
+	if s.LagMs > LagLimit.Milliseconds() {
 		return append(slices.Concat(s.Problems, s.Warnings), "The standby is far behind. "+s.Loss())
 	}
 	return slices.Concat(s.Problems, s.Warnings)
@@ -100,7 +118,7 @@ func (s *Status) Findings() []string {
 // Describe returns the status of a cluster.
 func Describe(v *View) *Status {
 	s := v.State
-	out := &Status{Role: s.Role, Term: s.Term, Peer: s.Peer, PeerRole: pair.Unknown, Waiting: s.Role == pair.Primary && !v.Serving}
+	out := &Status{Role: s.Role, Term: s.Term, PeerClusterID: s.PeerClusterID, PeerRole: pair.Unknown, AwaitsPeer: s.Role == pair.Primary && !v.Serving}
 	if s.Role == pair.None {
 		return out
 	}
@@ -111,9 +129,9 @@ func Describe(v *View) *Status {
 	if v.Peer != nil {
 		out.PeerRole = v.partner().Role
 	}
-	if out.PeerRole == pair.Standby && (v.Peer.State.Halted || out.Waiting && !v.Peer.Confirms(v.Image, s)) {
+	if out.PeerRole == pair.Standby && (v.Peer.State.SourceDiverged || out.AwaitsPeer && !v.Peer.Confirms(v.Image, s)) {
 		add(&out.Problems, standbyIsNewer)
-	} else if out.Waiting {
+	} else if out.AwaitsPeer {
 		add(&out.Problems, "This primary serves nobody until its peer confirms that it wasn't promoted. If the peer is gone, run highwater standby promote here.")
 	}
 	if s.Role == pair.Fenced && out.PeerRole != pair.None {
@@ -121,10 +139,10 @@ func Describe(v *View) *Status {
 	}
 	switch {
 	case v.Peer == nil:
-		add(&out.Problems, "The peer doesn't answer: %v.", v.Unreached)
-	case v.wentBack() && (s.Kafka || out.PeerRole != pair.None):
+		add(&out.Problems, "The peer doesn't answer: %v.", v.PeerError)
+	case v.wentBack() && (s.PeerIsKafka || out.PeerRole != pair.None):
 		add(&out.Problems, wentBackAdvice)
-	case s.Kafka:
+	case s.PeerIsKafka:
 	case out.PeerRole == pair.None && s.Role != pair.Standby:
 		add(&out.Problems, "The peer is no longer in this pair. Run highwater standby detach here, once no client lists both clusters.")
 	case out.PeerRole == pair.None && hasCopied(s):
@@ -135,10 +153,10 @@ func Describe(v *View) *Status {
 		add(&out.Problems, "Both clusters are standbys. The one with the lower term takes over once it has compared all logs, so start the stopped brokers of both. If that isn't possible, run highwater standby promote on the one whose status shows no partitions without a leader. If neither shows any, take the one with the higher term.")
 	case out.PeerRole == pair.Fenced:
 		add(&out.Problems, "The peer copies nothing. Run highwater standby rejoin on it.")
-	case v.Peer.Unreached != "":
-		add(&out.Problems, "The peer can't reach this cluster: %s.", v.Peer.Unreached)
+	case v.Peer.PeerError != "":
+		add(&out.Problems, "The peer can't reach this cluster: %s.", v.Peer.PeerError)
 	}
-	if s.Cutting() {
+	if s.CutPending() {
 		out.Problems = append(out.Problems, describeCutting(v)...)
 	}
 	if s.Role == pair.Standby {
@@ -151,19 +169,19 @@ func (s *Status) describeCopy(v *View) {
 	verdicts := v.verdicts()
 	s.Damaged = verdicts.lacksOldRecords()
 	refilling := v.refilling()
-	s.Filling = v.State.Filling || s.Damaged || refilling != nil
+	s.CopyIncomplete = v.State.CopyIncomplete || s.Damaged || refilling != nil
 	s.Problems = append(s.Problems, verdicts.sentences(blocksSwitch)...)
 	s.Warnings, s.Notes = verdicts.sentences(needsLook), verdicts.sentences(isCalm)
-	if refilling != nil && !v.State.Filling {
+	if refilling != nil && !v.State.CopyIncomplete {
 		add(&s.Notes, refillingText, few(refilling))
 	}
-	if names := v.partitions(func(r Report) bool { return r.Truncated > 0 && v.Now.Sub(time.UnixMilli(r.Truncated)) < time.Hour }); names != nil {
+	if names := v.partitions(func(r Report) bool { return r.TruncatedAt > 0 && v.Now.Sub(time.UnixMilli(r.TruncatedAt)) < time.Hour }); names != nil {
 		add(&s.Warnings, "The source has lost records in the last hour. This cluster has saved them to files, and truncated: %s.", few(names))
 	}
 	troubled := map[string][]string{}
 	for _, r := range v.Reports {
-		s.Lag, s.Behind = max(s.Lag, v.Now.UnixMilli()-r.Complete), s.Behind+Lost(r.Fork)
-		if r.Problem != "" && r.Epoch != kafka.NoLeaderEpoch {
+		s.LagMs, s.LagOffsets = max(s.LagMs, v.Now.UnixMilli()-r.CaughtUpAt), s.LagOffsets+KnownLoss(r.Fork)
+		if r.Problem != "" && r.LeaderEpoch != kafka.NoLeaderEpoch {
 			troubled[r.Problem] = append(troubled[r.Problem], Name(v.Image, r.TopicIDPartition))
 		}
 	}
@@ -171,9 +189,9 @@ func (s *Status) describeCopy(v *View) {
 		add(&s.Problems, "%s: %s.", few(troubled[why]), strings.TrimSuffix(why, "."))
 	}
 	s.describeRewinds(v)
-	if !Feeds(v.Peer, v.State) {
-		if v.Last != nil {
-			s.Notes = append(s.Notes, notes(v, v.State, v.Last)...)
+	if !MayCopyFrom(v.Peer, v.State) {
+		if v.LastCatalog != nil {
+			s.Notes = append(s.Notes, notes(v, v.State, v.LastCatalog)...)
 		}
 		if names := v.lacking().Tiered; names != nil {
 			add(&s.Notes, tieredRefused, few(names))
@@ -193,7 +211,7 @@ func (s *Status) describeCopy(v *View) {
 	if offline != nil {
 		add(&s.Problems, "The source has partitions without a leader in: %s.", few(offline))
 	}
-	for _, t := range Diff(v.Image, v.State, c).Grow {
+	for _, t := range Diff(v.Image, v.State, c).GrowTopics {
 		missing = append(missing, t.Name)
 	}
 	if missing != nil {
@@ -211,7 +229,7 @@ func (s *Status) describeRewinds(v *View) {
 	awaited := map[kafka.BrokerID][]string{}
 	for _, r := range v.Reports {
 		f, rewinding := rewinds[r.TopicIDPartition]
-		awaitsReplicas := r.Rewound && (!r.Settled || needsAll(r, f))
+		awaitsReplicas := r.Rewound && (!r.FullyCommitted || needsAll(r, f))
 		if !rewinding || !awaitsReplicas {
 			continue
 		}
@@ -244,8 +262,8 @@ func (v *View) partitions(match func(Report) bool) (names []string) {
 	return names
 }
 
-// Lost returns how many offsets a copy is known to lack.
-func Lost(f pair.Fork) int64 { return max(max(f.SourceEnd, 0)-f.End, 0) }
+// KnownLoss returns how many offsets a copy is known to lack.
+func KnownLoss(f pair.Fork) int64 { return max(max(f.SourceHighWatermark, 0)-f.EndOffset, 0) }
 
 // Name returns a partition's name for people.
 func Name(img *metadata.Image, p kafka.TopicIDPartition) string { return NameOf(img, p).String() }
@@ -302,10 +320,10 @@ func sharedIDs(img *metadata.Image, source *Answer) (out []string) {
 // notes names what a standby doesn't copy.
 func notes(v *View, s pair.State, c *describe.Catalog) (out []string) {
 	out = slices.Clone(c.Notes)
-	if s.Kafka {
+	if s.PeerIsKafka {
 		add(&out, "The source is Kafka. Clients must never list both clusters, and switch and rejoin don't work.")
 	}
-	if s.Polls {
+	if s.PollsOffsets {
 		add(&out, "The source hides its internal topics, so only the groups' offsets are copied. After a promotion, transactional producers must restart, and share groups begin again.")
 	}
 	if c.Recovered {

@@ -29,15 +29,18 @@ import (
 // The source could instead report up to which offset it has removed tombstones. But Kafka doesn't,
 // and on a busy topic that offset would overtake each first copy.
 
-// Leaders has the leader epochs of a partition in both clusters.
-type Leaders struct{ Source, Own kafka.LeaderEpoch }
+// LeaderEpochs has the leader epochs of a partition in both clusters.
+type LeaderEpochs struct{ Source, Own kafka.LeaderEpoch }
 
 // GapEvidence has the moments of rules 1 and 2 for one partition. Times are in milliseconds.
 type GapEvidence struct {
+	// highWatermark is the source's at highWatermarkAt, and the copy has reached it (rule 1).
 	highWatermark   kafka.Offset
 	highWatermarkAt int64
-	emptyAt         int64
-	emptyUnder      Leaders
+	// emptyAt is when the copy was last empty. It only counts while the leader epochs are still
+	// emptyUnder (rule 2).
+	emptyAt    int64
+	emptyUnder LeaderEpochs
 }
 
 // NoteReached records that the copy has reached the high watermark that the source had at a time.
@@ -48,28 +51,34 @@ func (e *GapEvidence) NoteReached(highWatermark kafka.Offset, at int64) {
 }
 
 // NoteEmpty records that the copy was empty when a fetch was sent.
-func (e *GapEvidence) NoteEmpty(under Leaders, at int64) { e.emptyUnder, e.emptyAt = under, at }
+func (e *GapEvidence) NoteEmpty(under LeaderEpochs, at int64) { e.emptyUnder, e.emptyAt = under, at }
 
 // Gap describes a fetch whose response lacks offsets.
 type Gap struct {
-	Offset      kafka.Offset // the end of the copy
-	Leaders     Leaders
-	AllComplete int64 // pair.State.Complete
-	OldestWrite int64 // the log has not been emptied since then
+	// EndOffset is the copy's. If it is below the noted high watermark, the copy has shrunk, and
+	// only rule 2 applies.
+	EndOffset kafka.Offset
+	// LeaderEpochs are those of the fetch.
+	LeaderEpochs LeaderEpochs
+	// AllCaughtUpAt is pair.State.CaughtUpAt, for rule 3. 0 turns that rule off.
+	AllCaughtUpAt int64
+	// OldestWrite is a time since which the log has not been emptied. Rule 3 needs it to be before
+	// AllCaughtUpAt.
+	OldestWrite int64
 }
 
 // Since returns the latest moment that the rules allow for a gap, or 0 if none applies.
 func (e *GapEvidence) Since(g Gap) (since int64) {
-	shrunk := g.Offset < e.highWatermark
+	shrunk := g.EndOffset < e.highWatermark
 	if !shrunk {
 		since = e.highWatermarkAt
 	}
-	if g.Leaders == e.emptyUnder {
+	if g.LeaderEpochs == e.emptyUnder {
 		since = max(since, e.emptyAt)
 	}
-	predates := g.OldestWrite < g.AllComplete-clockMargin.Milliseconds()
+	predates := g.OldestWrite < g.AllCaughtUpAt-clockMargin.Milliseconds()
 	if predates && !shrunk {
-		since = max(since, g.AllComplete)
+		since = max(since, g.AllCaughtUpAt)
 	}
 	return since
 }

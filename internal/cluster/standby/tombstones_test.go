@@ -12,15 +12,15 @@ func TestGapEvidence(t *testing.T) {
 		}
 	}
 	// A broker has just started, with an old log or with one that is being filled.
-	f(Gap{Offset: 5, AllComplete: 2 * hour, OldestWrite: hour}, 2*hour)
-	f(Gap{Offset: 5, AllComplete: 2 * hour, OldestWrite: 2*hour - 1}, 0)
+	f(Gap{EndOffset: 5, AllCaughtUpAt: 2 * hour, OldestWrite: hour}, 2*hour)
+	f(Gap{EndOffset: 5, AllCaughtUpAt: 2 * hour, OldestWrite: 2*hour - 1}, 0)
 
-	e.NoteEmpty(Leaders{1, 7}, 3*hour)
-	f(Gap{Offset: 5, Leaders: Leaders{1, 7}}, 3*hour)
-	f(Gap{Offset: 5, Leaders: Leaders{2, 7}}, 0)
-	f(Gap{Offset: 5, Leaders: Leaders{1, 8}}, 0)
+	e.NoteEmpty(LeaderEpochs{1, 7}, 3*hour)
+	f(Gap{EndOffset: 5, LeaderEpochs: LeaderEpochs{1, 7}}, 3*hour)
+	f(Gap{EndOffset: 5, LeaderEpochs: LeaderEpochs{2, 7}}, 0)
+	f(Gap{EndOffset: 5, LeaderEpochs: LeaderEpochs{1, 8}}, 0)
 
 	e.NoteReached(10, 4*hour)
-	f(Gap{Offset: 10, Leaders: Leaders{2, 8}}, 4*hour)
-	f(Gap{Offset: 9, Leaders: Leaders{2, 8}, AllComplete: 4 * hour, OldestWrite: hour}, 0)
+	f(Gap{EndOffset: 10, LeaderEpochs: LeaderEpochs{2, 8}}, 4*hour)
+	f(Gap{EndOffset: 9, LeaderEpochs: LeaderEpochs{2, 8}, AllCaughtUpAt: 4 * hour, OldestWrite: hour}, 0)
 }

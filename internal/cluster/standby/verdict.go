@@ -49,7 +49,7 @@ type consequence struct {
 var consequences = [whole]consequence{
 	leaderless: {forSwitch: blocking, forPromotion: risky,
 		text: "Some partitions of this cluster have no leader that answers: %s. A promotion would leave them out of its receipt, and wouldn't correct the groups' offsets for them."},
-	rewinding: {forSwitch: blocking}, // see describeRewinds; State.Filling stops a promotion
+	rewinding: {forSwitch: blocking}, // see describeRewinds; State.CopyIncomplete stops a promotion
 	damaged: {forSwitch: blocking, forPromotion: risky,
 		text: "Records are damaged or missing in this cluster: %s. The brokers fetch them again from other replicas or the primary. If this lasts, run highwater doctor here."},
 	shrunk: {forSwitch: blocking, forPromotion: risky,
@@ -81,13 +81,13 @@ func (j *judge) verdict(r Report) verdict {
 	replicas := len(p.Replicas) - len(p.Adding)
 	fewer := source != nil && replicas < source.Factor
 	switch {
-	case r.Epoch == kafka.NoLeaderEpoch:
+	case r.LeaderEpoch == kafka.NoLeaderEpoch:
 		return leaderless
 	case rewinds:
 		return rewinding
 	case r.Damaged:
 		return damaged
-	case r.Shrunk:
+	case r.LostRecords:
 		return shrunk
 	case r.Problem != "":
 		return stuck
@@ -110,7 +110,7 @@ type verdicts [whole][]string
 
 func (v *View) verdicts() *verdicts {
 	j := judge{View: v, rewinds: pair.Index(pair.Rewinds.Read(v.Image))}
-	if Feeds(v.Peer, v.State) {
+	if MayCopyFrom(v.Peer, v.State) {
 		j.sources = v.Peer.Catalog.ByID()
 	}
 	for range v.Image.Brokers() {

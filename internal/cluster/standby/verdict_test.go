@@ -43,9 +43,9 @@ func TestCommandsShareTheVerdict(t *testing.T) {
 	}
 	three := []int32{1, 2, 3}
 	f(Report{}, three, 3, false, harmless, harmless)
-	f(Report{Epoch: kafka.NoLeaderEpoch}, three, 3, true, blocking, risky)
+	f(Report{LeaderEpoch: kafka.NoLeaderEpoch}, three, 3, true, blocking, risky)
 	f(Report{Fork: pair.Fork{Damaged: true}, Problem: "the source is gone"}, three, 3, true, blocking, risky)
-	f(Report{Shrunk: true}, three, 3, true, blocking, risky)
+	f(Report{LostRecords: true}, three, 3, true, blocking, risky)
 	f(Report{Problem: "the disk is full"}, three, 3, true, blocking, harmless)
 	f(Report{BelowMinISR: true}, three, 3, true, blocking, harmless)
 	f(Report{StartsLater: true}, three, 3, false, risky, harmless)
@@ -54,7 +54,7 @@ func TestCommandsShareTheVerdict(t *testing.T) {
 }
 
 func TestFollowRefusesTheSameClusterID(t *testing.T) {
-	v := &View{Cluster: "same", Image: metadata.Empty(), Peer: &Answer{Cluster: "same", Catalog: new(describe.Catalog)}}
+	v := &View{ClusterID: "same", Image: metadata.Empty(), Peer: &Answer{ClusterID: "same", Catalog: new(describe.Catalog)}}
 	if p, c := Decide(v, Order{Verb: Follow, Force: true}, kafka.UUID{}); c != nil || !strings.Contains(fmt.Sprint(p.Obstacles), "cluster id same") {
 		t.Errorf("plan %+v", p)
 	}
@@ -68,17 +68,17 @@ func TestTakeOver(t *testing.T) {
 	f := func(s pair.State, sourceEnd kafka.Offset, want bool) {
 		t.Helper()
 		id := kafka.TopicIDPartition{TopicID: metadatatest.TopicID(1)}
-		own, source := Report{Level: true}, Report{}
-		own.TopicIDPartition, own.End, source.TopicIDPartition, source.End = id, ownEnd, id, sourceEnd
+		own, source := Report{ISRCaughtUp: true}, Report{}
+		own.TopicIDPartition, own.EndOffset, source.TopicIDPartition, source.EndOffset = id, ownEnd, id, sourceEnd
 		v := &View{Image: img, State: s, Reports: []Report{own}, Peer: &Answer{Reports: []Report{source}}}
 		if got := takeOver(v) != nil; got != want {
 			t.Errorf("it takes over: %v", got)
 		}
 	}
-	f(pair.State{ReadyEnds: ownEnd}, pair.UnknownEnd, true)
-	f(pair.State{ReadyEnds: ownEnd + 1}, ownEnd+1, false)
-	f(pair.State{ReadyEnds: ownEnd + 1}, pair.UnknownEnd, false)
-	f(pair.State{ReadyEnds: ownEnd + 1}, ownEnd, true) // both have lost it
+	f(pair.State{ReadyEndOffsetSum: ownEnd}, pair.UnknownEnd, true)
+	f(pair.State{ReadyEndOffsetSum: ownEnd + 1}, ownEnd+1, false)
+	f(pair.State{ReadyEndOffsetSum: ownEnd + 1}, pair.UnknownEnd, false)
+	f(pair.State{ReadyEndOffsetSum: ownEnd + 1}, ownEnd, true) // both have lost it
 }
 
 func TestDamagedCopyIsNotCalledFilling(t *testing.T) {
@@ -89,8 +89,8 @@ func TestDamagedCopyIsNotCalledFilling(t *testing.T) {
 }
 
 func TestEmptyCopyEqualsSourceWithOlderRecords(t *testing.T) {
-	own := Report{Fork: pair.Fork{End: 5, LastEpoch: kafka.NoLeaderEpoch}, Start: 5, Settled: true}
-	if !equalsFrozen(own, Report{Fork: pair.Fork{End: 5, LastEpoch: 3}, Settled: true}) {
+	own := Report{Fork: pair.Fork{EndOffset: 5, LastEpoch: kafka.NoLeaderEpoch}, LogStartOffset: 5, FullyCommitted: true}
+	if !equalsFrozen(own, Report{Fork: pair.Fork{EndOffset: 5, LastEpoch: 3}, FullyCommitted: true}) {
 		t.Error("a forced switch would never end")
 	}
 }
@@ -102,7 +102,7 @@ func TestDamagedCopyIsEmptiedOnlyWithAllReplicas(t *testing.T) {
 		p.Directories = []kafka.UUID{metadatatest.Directory, dir}
 		metadatatest.Replay(t, d, metadatatest.Topic(1, "orders"), p)
 		img, _ := d.Apply()
-		r := Report{OnlySource: true}
+		r := Report{NeedsNewCopy: true}
 		r.TopicID = metadatatest.TopicID(1)
 		c := tendCopies(&View{Image: img, State: pair.State{Role: pair.Standby}, Reports: []Report{r}})
 		if got := c != nil && len(c.Rewinds) > 0; got != want {

@@ -43,7 +43,7 @@ func (all rebalances) replay(r *coordinator.Record, in kafka.LeaderEpoch) {
 // removeInheritedMembers returns the records that empty the groups from before the last promotion.
 // They may be split into batches, because each group's new epoch follows its members' tombstones.
 func (s *Shard) removeInheritedMembers(now time.Time) (out []coordinator.Record) {
-	promoted := pair.Of(s.image).Promotion.Epoch
+	promoted := pair.Of(s.image).Promotion.FirstLeaderEpoch
 	if promoted == 0 {
 		return nil
 	}

@@ -21,7 +21,7 @@ func TestPromotionRemovesMembers(t *testing.T) {
 				t.Fatalf("without a new promotion, the member gets %v", err)
 			}
 			w.LeaderEpoch += 100
-			metadatatest.Replay(t, delta, pair.State{Promotion: pair.Promotion{Epoch: w.LeaderEpoch}}.Record())
+			metadatatest.Replay(t, delta, pair.State{Promotion: pair.Promotion{FirstLeaderEpoch: w.LeaderEpoch}}.Record())
 			w.SetImage(delta.Apply())
 			w.Restart()
 			if err := heartbeat(); !errors.Is(err, kerr.UnknownMemberID) || !w.Rebuild().groups["g"].empty() {

@@ -35,7 +35,7 @@ type groupPartition struct {
 type partitionOffsets struct {
 	committed offset
 	pending   []pendingOffset // by different producers
-	pace      lag.Pace
+	pace      lag.ProgressTracker
 }
 
 func (p *partitionOffsets) commit(x offset) {

@@ -33,7 +33,7 @@ func (s *Shard) clampToForks(forks pair.Forks) (out []coordinator.Record) {
 // clamped returns a committed offset as it is after clampToForks. forks may be nil.
 func (s *Shard) clamped(forks pair.Forks, group, topic string, n int32, p *partitionOffsets) offset {
 	o := p.committed
-	if forks == nil || !p.has() || !forks.Inherited(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
+	if forks == nil || !p.has() || !forks.PrecedesPromotion(s.image.Topic(kafka.ConsumerOffsetsTopic), group, o.at) {
 		return o
 	}
 	id, isKept := o.topic, s.isKept(topic, p)
@@ -44,7 +44,7 @@ func (s *Shard) clamped(forks pair.Forks, group, topic string, n int32, p *parti
 	}
 	f := forks.Of(id, n)
 	if _, listed := forks[f.TopicIDPartition]; listed || !isKept {
-		o.offset, o.leaderEpoch = min(o.offset, f.End), min(o.leaderEpoch, int32(f.LastEpoch))
+		o.offset, o.leaderEpoch = min(o.offset, f.EndOffset), min(o.leaderEpoch, int32(f.LastEpoch))
 	}
 	return o
 }
@@ -52,7 +52,7 @@ func (s *Shard) clamped(forks pair.Forks, group, topic string, n int32, p *parti
 // holdsRestoredOffsets reports whether no offset may expire, because the cluster was restored from
 // a backup. The point may be older than the offsets' retention, so that begins again.
 func (s *Shard) holdsRestoredOffsets(now time.Time, retention time.Duration) bool {
-	finished := pair.Of(s.image).Restore.Finished
+	finished := pair.Of(s.image).Restore.FinishedAt
 	if finished == 0 {
 		return false
 	}
@@ -63,7 +63,7 @@ func (s *Shard) holdsRestoredOffsets(now time.Time, retention time.Duration) boo
 // missingGroup is the error for a member whose group doesn't exist. A promotion may have lost the
 // group, and clients only join again after UNKNOWN_MEMBER_ID.
 func (s *Shard) missingGroup() *kerr.Error {
-	if pair.Of(s.image).Promotion.Epoch > 0 {
+	if pair.Of(s.image).Promotion.FirstLeaderEpoch > 0 {
 		return kerr.UnknownMemberID
 	}
 	return kerr.GroupIDNotFound

@@ -29,7 +29,7 @@ func TestRestoredOffsetsStay(t *testing.T) {
 	}
 	w.commit("g", "", nil, -1, 9, 1)
 	w.Wait(50 * time.Minute)
-	f(pair.State{Restore: pair.Restore{Finished: w.Now.UnixMilli()}}.Record(), "1")
+	f(pair.State{Restore: pair.Restore{FinishedAt: w.Now.UnixMilli()}}.Record(), "1")
 	f(hold(new("true")), "1")
 	f(hold(nil), "-1")
 }
@@ -49,10 +49,10 @@ func TestSavedOffsetIsNotAheadOfFork(t *testing.T) {
 		metadatatest.Topic(2, "t"), metadatatest.Partition(2, 0, 1),
 		metadatatest.Topic(3, kafka.ConsumerOffsetsTopic), metadatatest.Partition(3, 0, 1))
 	before, _ := delta.Apply()
-	promoted := pair.State{Role: pair.Primary, Promotion: pair.Promotion{Epoch: 100}}
+	promoted := pair.State{Role: pair.Primary, Promotion: pair.Promotion{FirstLeaderEpoch: 100}}
 	receipt := []pair.Fork{
-		{TopicIDPartition: kafka.TopicIDPartition{TopicID: old.ID}, End: 90, Kept: true},
-		{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(3)}, End: kafka.Offset(len(w.Written))},
+		{TopicIDPartition: kafka.TopicIDPartition{TopicID: old.ID}, EndOffset: 90, TopicDeleted: true},
+		{TopicIDPartition: kafka.TopicIDPartition{TopicID: metadatatest.TopicID(3)}, EndOffset: kafka.Offset(len(w.Written))},
 	}
 	for _, r := range promoted.Write(before, map[pair.List][]pair.Fork{pair.Receipt: receipt}) {
 		metadatatest.Replay(t, delta, r)

@@ -37,7 +37,7 @@ type watches struct {
 type watch struct {
 	changed  time.Time
 	events   []lag.Event
-	commits  lag.Rhythm
+	commits  lag.CommitTimes
 	outsider *lag.Client
 	alone    time.Time // since when outsider has made all commits
 	revoking time.Time // when a member was last asked to give up partitions
@@ -131,7 +131,7 @@ func (m *shareMember) identity(id string) identity {
 }
 
 func (i identity) client() *lag.Client {
-	return &lag.Client{ID: short(i.ID), Host: strings.TrimPrefix(i.Host, "/"), Member: short(i.member)}
+	return &lag.Client{ID: short(i.ID), Host: strings.TrimPrefix(i.Host, "/"), MemberID: short(i.member)}
 }
 
 // memberEvent is something that a member does or suffers.
@@ -168,7 +168,7 @@ func (s *Shard) noteMember(now time.Time, g group, e memberEvent, who identity, 
 		w.events = slices.Delete(w.events, 0, 1)
 	}
 	w.events = append(w.events, lag.Event{At: now, Kind: e.kind, Client: *c, Reason: short(reason)})
-	about := []any{"member", c.Member, "reason", reason, "type", g.kind(), "instance", deref(who.instance), "clientId", c.ID, "host", c.Host}
+	about := []any{"member", c.MemberID, "reason", reason, "type", g.kind(), "instance", deref(who.instance), "clientId", c.ID, "host", c.Host}
 	s.note(now, g.name(), e.message, append(about, more...)...)
 }
 
@@ -213,7 +213,7 @@ func (s *Shard) WatchCommit(now time.Time, group string, outsider Client, result
 		w.outsider = nil
 	} else {
 		if w.outsider == nil {
-			w.commits = lag.Rhythm{} // that of the members
+			w.commits = lag.CommitTimes{} // that of the members
 		}
 		if c := (identity{Client: outsider}).client(); w.outsider == nil || *c != *w.outsider {
 			w.outsider, w.alone = c, now

@@ -22,14 +22,14 @@ func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts m
 		if !wanted(name) || starts != nil && !s.mayBeBelow(g, starts) {
 			continue
 		}
-		f := &lag.Facts{Name: name, Type: g.kind(), State: g.state(), Watched: now.Sub(s.watches.since), NeverJoined: g.protocolType() == ""}
+		f := &lag.Facts{Name: name, Type: g.kind(), State: g.state(), ObservedFor: now.Sub(s.watches.since), OffsetsOnly: g.protocolType() == ""}
 		f.Positions = s.positions(now, g)
 		if len(f.Positions) == 0 && g.kind() == kindClassic && g.protocolType() != consumerProtocolType {
 			continue
 		}
 		revoking := s.watches.since
 		if w := s.watches.byGroup[name]; w != nil {
-			f.Events, f.Commits, f.Outsider = slices.Clone(w.events), w.commits, w.outsider
+			f.Events, f.CommitTimes, f.NonMember = slices.Clone(w.events), w.commits, w.outsider
 			revoking = cmp.Or(w.revoking, revoking)
 		}
 		switch g := g.(type) {
@@ -42,8 +42,8 @@ func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts m
 		case *streamsGroup:
 			g.describeMembers(s, f)
 		}
-		if f.Awaited != nil && g.kind() != kindClassic {
-			f.Rebalance = now.Sub(revoking)
+		if f.AwaitedMember != nil && g.kind() != kindClassic {
+			f.RebalanceAge = now.Sub(revoking)
 		}
 		if wasLeft(g) {
 			s.addIdlePartitions(f)
@@ -136,7 +136,7 @@ func (s *Shard) positions(now time.Time, g group) (all []lag.Position) {
 				all = append(all, lag.Position{
 					TopicPartition: kafka.TopicPartition{Topic: t.name, Partition: partition},
 					Offset:         p.committed.offset, Progress: p.pace.Progress(now), Unsubscribed: !g.subscribed(t.name),
-					OtherOutsider: w != nil && p.committed.committed < w.alone.UnixMilli(),
+					MayBeOtherNonMember: w != nil && p.committed.committed < w.alone.UnixMilli(),
 				})
 			}
 		}
@@ -179,7 +179,7 @@ func (s *Shard) addIdlePartitions(f *lag.Facts) {
 				continue
 			}
 			p := lag.Position{TopicPartition: kafka.TopicPartition{Topic: t.name, Partition: partition}, Offset: kafka.NoOffset}
-			if f.Outsider == nil {
+			if f.NonMember == nil {
 				p.IdleSince = last
 			}
 			f.Uncommitted = append(f.Uncommitted, p)
@@ -190,12 +190,12 @@ func (s *Shard) addIdlePartitions(f *lag.Facts) {
 func (g *classicGroup) describeMembers(s *Shard, now time.Time, f *lag.Facts) {
 	f.Members = len(g.members)
 	if g.phase == classicPreparing || g.phase == classicCompleting {
-		f.Rebalance = now.Sub(time.UnixMilli(g.since))
+		f.RebalanceAge = now.Sub(time.UnixMilli(g.since))
 	}
 	for _, m := range g.members {
 		c := m.identity().client()
 		if g.phase == classicPreparing && m.join == coordinator.NoCall || g.phase == classicCompleting && m.id == g.leader {
-			f.Awaited = c
+			f.AwaitedMember = c
 		}
 		var has schema.ConsumerProtocolAssignment
 		if _, err := readEmbedded(m.assignment, &has); err == nil {
@@ -217,7 +217,7 @@ func (g *consumerGroup) describeMembers(s *Shard, f *lag.Facts) {
 		m := g.members[id]
 		c := m.identity().client()
 		if len(m.PartitionsPendingRevocation) > 0 && !m.usesClassic() {
-			f.Awaited = c
+			f.AwaitedMember = c
 		}
 		for _, t := range slices.Concat(m.AssignedPartitions, m.PartitionsPendingRevocation) {
 			if topic := s.image.TopicByID(t.TopicID); topic != nil {
@@ -245,7 +245,7 @@ func (g *streamsGroup) describeMembers(s *Shard, f *lag.Facts) {
 		m := g.members[id]
 		c := m.identity().client()
 		if len(m.Revoking) > 0 {
-			f.Awaited = c
+			f.AwaitedMember = c
 		}
 		for _, t := range slices.Concat(m.Assigned, m.Revoking) {
 			if t.Role != streams.Active || g.topology == nil {

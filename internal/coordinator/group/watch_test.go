@@ -128,7 +128,7 @@ func TestOutsiderIsNamedForItsOwnCommits(t *testing.T) {
 			return s.WatchCommit(now, "g", Client{ID: name}, s.OffsetCommit(now, call, req))
 		})
 	}
-	if p := w.Shard.LagFacts(time.Time{}, func(string) bool { return true }, nil)[0].Positions; !p[0].OtherOutsider || p[1].OtherOutsider {
+	if p := w.Shard.LagFacts(time.Time{}, func(string) bool { return true }, nil)[0].Positions; !p[0].MayBeOtherNonMember || p[1].MayBeOtherNonMember {
 		t.Errorf("%+v", p)
 	}
 }

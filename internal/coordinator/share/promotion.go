@@ -21,10 +21,10 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(s.stored), Key.Compare) {
 		old := s.stored[k]
-		if !forks.Inherited(s.image.Topic(kafka.ShareGroupStateTopic), k.String(), old.snapshotAt) {
+		if !forks.PrecedesPromotion(s.image.Topic(kafka.ShareGroupStateTopic), k.String(), old.snapshotAt) {
 			continue
 		}
-		end, next := forks.Of(k.Topic, k.Partition).End, *old
+		end, next := forks.Of(k.Topic, k.Partition).EndOffset, *old
 		next.snapshotEpoch, next.StartOffset, next.Batches, next.Finished = old.snapshotEpoch+1, min(old.StartOffset, end), nil, min(old.Finished, 0)
 		next.StateEpoch = 0 // the group may have lost the epoch that this one came from
 		for _, b := range old.Batches {
@@ -45,7 +45,7 @@ func (s *Shard) clampToForks(now time.Time) (out []coordinator.Record) {
 // mayHaveLostStates reports whether a group may list a partition as initialized whose state a
 // promotion has lost. The group would never initialize it again. This has no end in time, because
 // a group may stay idle for any time.
-func (s *Shard) mayHaveLostStates() bool { return pair.Of(s.image).Promotion.Epoch > 0 }
+func (s *Shard) mayHaveLostStates() bool { return pair.Of(s.image).Promotion.FirstLeaderEpoch > 0 }
 
 // readLost initializes a state for its reader. share.auto.offset.reset decides where it starts.
 func (s *Shard) readLost(now time.Time, call coordinator.Call, it *Item) coordinator.Result {

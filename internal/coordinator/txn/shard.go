@@ -160,7 +160,7 @@ func (s *Shard) EndTransaction(kafka.ProducerID, kafka.ProducerEpoch, bool) {}
 // decided outcome.
 func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result {
 	s.image, s.loaded = image, now
-	s.promoted = pair.Of(image).Promotion.Producer
+	s.promoted = pair.Of(image).Promotion.FirstProducerID
 	var prepared []string
 	for _, id := range s.ids() {
 		t := s.byID[id]

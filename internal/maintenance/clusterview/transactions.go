@@ -42,7 +42,7 @@ const secondLook = 500 * time.Millisecond
 // or a sentence about the partitions whose leader or coordinator it couldn't ask. Most transactions
 // are just running, so that names only partitions whose last stable offset stands still.
 func (s Reader) CheckTransactions(x *Diagnosis, someOf func([]string) string) (hanging []Notice, unchecked string) {
-	if x.Pair != nil && (!x.Pair.Role.Serves() || x.Pair.Waiting) {
+	if x.Pair != nil && (!x.Pair.Role.Serves() || x.Pair.AwaitsPeer) {
 		return nil, "" // its coordinators don't run
 	}
 	q := transactionSearch{Reader: s, view: x.View, failed: map[kafka.TopicPartition]error{}}

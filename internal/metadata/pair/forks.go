@@ -17,40 +17,57 @@ import (
 // Fork is where a standby's copy of a partition ended when it was promoted.
 type Fork struct {
 	kafka.TopicIDPartition
-	End       kafka.Offset      `json:"End"`       // UnknownEnd if the partition had no leader
-	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"` // of the record before End, or -1
-	// SourceEnd is the source's last known high watermark, or -1.
-	SourceEnd kafka.Offset `json:"SourceEnd"`
-	Complete  int64        `json:"Complete,omitempty"` // when the copy was last complete, in milliseconds
-	Aborted   int64        `json:"Aborted,omitempty"`  // open transactions
-	// Unsettled means that some replicas had less than End, so an election may have lowered it.
-	Unsettled bool `json:"Unsettled,omitempty"`
-	// Exceeded is set in a rewind if the old primary may have had records beyond End. A compacted
-	// log must then be emptied, even one that no longer has them.
-	Exceeded bool `json:"Exceeded,omitempty"`
-	// Damaged means that the copy has damaged or missing records below End. In a rewind, it says
-	// that this is the reason, and that the source's log was found intact.
+	// EndOffset is the copy's log end offset, without the markers that the promotion has appended.
+	// Coordinators lower the groups' inherited offsets to it, and the former primary truncates its
+	// log there when it rejoins. It is UnknownEnd if the partition had no leader.
+	EndOffset kafka.Offset `json:"End"`
+	// LastEpoch is the leader epoch of the record before EndOffset, or -1. As in a follower's
+	// fetch, it shows whether a log has diverged even earlier.
+	LastEpoch kafka.LeaderEpoch `json:"LastEpoch"`
+	// SourceHighWatermark is the last one that the standby has heard, or -1. The offsets from
+	// EndOffset up to it are the known loss.
+	SourceHighWatermark kafka.Offset `json:"SourceEnd"`
+	// CaughtUpAt is when the copy last had all that the source had committed, in milliseconds by
+	// the standby's clock. Records that the source took later may be lost.
+	CaughtUpAt int64 `json:"Complete,omitempty"`
+	// AbortedTxns counts the open transactions that the promotion has aborted here.
+	AbortedTxns int64 `json:"Aborted,omitempty"`
+	// EndMayBeLower means that the log was not fully committed when the receipt was written, so an
+	// election may have shortened it. A rejoin then doesn't trust EndOffset; see EndIsCertain.
+	EndMayBeLower bool `json:"Unsettled,omitempty"`
+	// HadLongerLog is set in a rewind if the former primary may have had records beyond EndOffset.
+	// They may have displaced older values of their keys. So a compacted log is emptied, even one
+	// that no longer has them.
+	HadLongerLog bool `json:"Exceeded,omitempty"`
+	// Damaged means that the copy has damaged or missing records below EndOffset, so the receipt
+	// can't count the loss. In a rewind it says that this is the reason, and that the source's log
+	// was found intact. Such a rewind waits for all replicas.
 	Damaged bool `json:"Damaged,omitempty"`
-	// Rewritten counts the offsets before End that the cut has appended again. SharedEpoch is then
-	// the epoch of the record before them.
-	Rewritten   int64             `json:"Rewritten,omitempty"`
-	SharedEpoch kafka.LeaderEpoch `json:"SharedEpoch,omitempty"`
-	// Incomplete means that the copy had begun again, and has not caught up since.
+	// RewrittenOffsets counts the offsets before EndOffset that the cut has appended again, in a
+	// new leader epoch. The two logs diverge at the first of them; see BeforeRewrite.
+	RewrittenOffsets int64 `json:"Rewritten,omitempty"`
+	// EpochBeforeRewrite is the leader epoch of the record before those offsets. It is 0 without
+	// them.
+	EpochBeforeRewrite kafka.LeaderEpoch `json:"SharedEpoch,omitempty"`
+	// Incomplete means that the copy had begun again, and has not caught up since. It may lack
+	// records of any age, whatever CaughtUpAt says.
 	Incomplete bool `json:"Incomplete,omitempty"`
-	// Kept means that the topic was deleted, and kept. Only the coordinators use such a fork.
-	Kept bool `json:"Kept,omitempty"`
+	// TopicDeleted means that the topic was deleted, and is kept for highwater undelete. Only the
+	// coordinators use such a fork, so that no group is ahead of the log if the topic returns.
+	TopicDeleted bool `json:"Kept,omitempty"`
 }
 
-// Shared returns the fork as the old primary must see it: where the two logs begin to differ.
-func (f Fork) Shared() Fork {
-	if f.Rewritten > 0 {
-		f.End, f.LastEpoch, f.Rewritten, f.SharedEpoch = f.End-f.Rewritten, f.SharedEpoch, 0, 0
+// BeforeRewrite returns the fork as the old primary must see it: where the two logs begin to
+// differ.
+func (f Fork) BeforeRewrite() Fork {
+	if f.RewrittenOffsets > 0 {
+		f.EndOffset, f.LastEpoch, f.RewrittenOffsets, f.EpochBeforeRewrite = f.EndOffset-f.RewrittenOffsets, f.EpochBeforeRewrite, 0, 0
 	}
 	return f
 }
 
-// Certain reports whether the promoted cluster has had all records below End.
-func (f Fork) Certain() bool { return f.End != UnknownEnd && !f.Unsettled }
+// EndIsCertain reports whether the promoted cluster has had all records below EndOffset.
+func (f Fork) EndIsCertain() bool { return f.EndOffset != UnknownEnd && !f.EndMayBeLower }
 
 // UnknownEnd is above every offset, so only the epochs decide what belongs to the copy.
 const UnknownEnd = math.MaxInt64
@@ -63,11 +80,13 @@ const (
 	Receipt List = "receipt"
 	// Rewinds has the partitions that a standby must truncate to a fork before it copies them.
 	Rewinds List = "rewinds"
-	// Cut has a standby.Cutting from the order of a promotion on, for as long as the Receipt lasts.
+	// Cut has a standby.CutState from the order of a promotion on, for as long as the Receipt
+	// lasts.
 	Cut List = "cut"
 	// KeptCuts has a cut.Kept for the last promotion, and for earlier ones that kept topics need.
 	KeptCuts List = "kept-cuts"
-	// Deletions has a Held for each partition whose source has deleted records that the copy has.
+	// Deletions has a PartitionDeletions for each partition whose source has deleted records that
+	// the copy has.
 	Deletions List = "deletions"
 )
 
@@ -78,8 +97,11 @@ const piecePrefix = Prefix + "lists/"
 
 // Pieces names the configs that hold a list's JSON.
 type Pieces struct {
-	Generation int64 `json:"Generation"` // counts the writes since the list was last empty
-	Count      int   `json:"Count"`
+	// Generation counts the writes since the list was last empty. It is part of the pieces' keys,
+	// so a write never changes the pieces that the stored state names.
+	Generation int64 `json:"Generation"`
+	// Count is the number of pieces. It is 0 for an empty list.
+	Count int `json:"Count"`
 }
 
 func (l List) key(generation int64, piece int) string {
@@ -196,12 +218,12 @@ func (f Forks) Of(topic kafka.TopicID, partition int32) Fork {
 	return Fork{TopicIDPartition: id, LastEpoch: kafka.NoLeaderEpoch}
 }
 
-// Inherited reports whether a coordinator's record about a key is known to be from before the
-// promotion. t is the coordinator's topic, and at the record's offset.
-func (f Forks) Inherited(t *metadata.Topic, key string, at kafka.Offset) bool {
+// PrecedesPromotion reports whether a coordinator's record about a key is known to be from before
+// the promotion. t is the coordinator's topic, and at the record's offset.
+func (f Forks) PrecedesPromotion(t *metadata.Topic, key string, at kafka.Offset) bool {
 	if t == nil {
 		return false
 	}
-	end := f.Of(t.ID, kafka.CoordinatorPartition(key, int32(t.Len()))).End
+	end := f.Of(t.ID, kafka.CoordinatorPartition(key, int32(t.Len()))).EndOffset
 	return at < end && end != UnknownEnd
 }

@@ -11,7 +11,7 @@ import (
 func TestListsOfManyPieces(t *testing.T) {
 	d := metadata.NewDelta(metadata.Empty())
 	for _, n := range []int{1000, 300, 1, 0} {
-		want := slices.Repeat([]Fork{{End: UnknownEnd, SourceEnd: int64(n)}}, n)
+		want := slices.Repeat([]Fork{{EndOffset: UnknownEnd, SourceHighWatermark: int64(n)}}, n)
 		for _, forks := range [][]Fork{want, nil} { // nil keeps the list
 			metadatatest.Replay(t, d, set(Rewinds.key(1, 7), new("left by a failed controller")))
 			for _, r := range new(State).Write(d.Image(), map[List][]Fork{Receipt: forks}) {

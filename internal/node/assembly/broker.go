@@ -175,7 +175,7 @@ func (b *Broker) Apply(image *metadata.Image, changes *metadata.Changes, reconfi
 	allTopics := reconfigured
 	if pair.Text(old) != pair.Text(image) {
 		state := pair.Of(image)
-		b.network.DiscardProducerIDs(state.FirstProducer)
+		b.network.DiscardProducerIDs(state.FirstProducerID)
 		allTopics = allTopics || !pair.Of(old).SameForLogs(state)
 	}
 	b.replicas.Apply(now, image, changes)

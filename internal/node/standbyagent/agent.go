@@ -82,8 +82,8 @@ type known struct {
 	failure error                              // of the last command
 	// incomplete returns the partitions in the list of that name.
 	incomplete func() pair.Forks
-	// changed is when the state has last changed, and throughChanged the same for its Through.
-	changed, throughChanged time.Time
+	// changed is when the state has last changed, and progressChanged the same for its Progress.
+	changed, progressChanged time.Time
 	contact
 }
 
@@ -92,11 +92,11 @@ type contact struct {
 	seen, vouched int64 // terms; see standby.Withheld
 	peer          *standby.Answer
 	unreached     error
-	last          *describe.Catalog // outlasts peer
-	mark          pair.Mark         // of last
-	listing       listing           // of last
-	clocks        standby.Clocks    // nil until they were asked for
-	stampings     standby.Stampings
+	last          *describe.Catalog       // outlasts peer
+	checkpoint    pair.MetadataCheckpoint // of last
+	listing       listing                 // of last
+	clocks        standby.Clocks          // nil until they were asked for
+	markerTimes   standby.MarkerTimes
 	address       string    // that peer came from
 	chosen        time.Time // when that was chosen, or last had newer metadata
 }
@@ -110,11 +110,11 @@ func (k *known) isIncomplete(id kafka.TopicIDPartition) bool {
 }
 
 // followed returns the newest point of the source's metadata that this broker knows.
-func (k *known) followed() pair.Mark {
-	if m := k.state.Source; k.mark.Since != m.Since || k.mark.Offset < m.Offset {
+func (k *known) followed() pair.MetadataCheckpoint {
+	if m := k.state.SourceCheckpoint; k.checkpoint.SinceVersion != m.SinceVersion || k.checkpoint.Offset < m.Offset {
 		return m
 	}
-	return k.mark
+	return k.checkpoint
 }
 
 var errNotAsked = errors.New("it has not been asked yet")
@@ -138,25 +138,25 @@ func (a *Agent) Apply(image *metadata.Image, changed bool) {
 	if s.Version == 0 || pair.Text(image) != pair.Text(old) {
 		s = pair.Of(image)
 	}
-	if s.Pair != k.state.Pair {
+	if s.PairID != k.state.PairID {
 		k.contact = contact{unreached: errNotAsked}
 	}
-	if s.Source.Since != k.state.Source.Since && k.peer != nil && k.peer.Course != standby.Continues {
+	if s.SourceCheckpoint.SinceVersion != k.state.SourceCheckpoint.SinceVersion && k.peer != nil && k.peer.Lineage != standby.SameHistory {
 		k.peer, k.unreached = nil, errNotAsked
 	}
-	if s.Role != k.state.Role || s.Switch != k.state.Switch {
+	if s.Role != k.state.Role || s.SwitchAttempt != k.state.SwitchAttempt {
 		k.since, a.arrived = a.o.Now(), map[[sha256.Size]byte]bool{}
 	}
 	if s.Version != k.state.Version {
 		k.changed = a.o.Now()
 	}
-	if s.Through != k.state.Through {
-		k.throughChanged = a.o.Now()
+	if s.Progress != k.state.Progress {
+		k.progressChanged = a.o.Now()
 	}
 	beginsToCopy := s.Role == pair.Standby && (k.state.Role != s.Role || k.state.Term != s.Term)
 	if a.progress == nil || beginsToCopy {
 		a.progress, k.last, k.clocks = map[kafka.TopicIDPartition]*progress{}, nil, nil
-		k.stampings = nil
+		k.markerTimes = nil
 	}
 	a.pruneProgressLocked(image)
 	k.incomplete = sync.OnceValue(func() pair.Forks { return pair.Index(standby.IncompleteOf(image).Partitions) })
@@ -192,7 +192,7 @@ func (a *Agent) learn(about kafka.UUID, change func(*known)) {
 	a.mu.Lock()
 	k := &a.known
 	seen, vouched := k.seen, k.vouched
-	if k.state.Pair == about {
+	if k.state.PairID == about {
 		change(k)
 	}
 	review := k.seen != seen || k.vouched != vouched
@@ -219,7 +219,7 @@ const (
 func (a *Agent) NoteArrival(client string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.known.state.Epoch == 0 || a.o.Now().Sub(a.known.since) > arrivalTime || len(a.arrived) >= maxArrivals {
+	if a.known.state.FirstLeaderEpoch == 0 || a.o.Now().Sub(a.known.since) > arrivalTime || len(a.arrived) >= maxArrivals {
 		a.arrived = nil
 	}
 	key := sha256.Sum256([]byte(client))
@@ -233,7 +233,7 @@ func (a *Agent) NoteArrival(client string) bool {
 // Withheld implements replica.Options.Withheld.
 func (a *Agent) Withheld(s *pair.State) bool {
 	k := a.snapshot()
-	if k.state.Pair != s.Pair {
+	if k.state.PairID != s.PairID {
 		k.contact = contact{}
 	}
 	return standby.Withheld(s, a.o.Registered(), k.vouched, k.seen)
@@ -243,15 +243,15 @@ func (a *Agent) Withheld(s *pair.State) bool {
 func (a *Agent) Urgent() bool {
 	k := a.snapshot()
 	s := &k.state
-	takingOver := s.Role == pair.Standby && s.Switch != 0
-	justChanged := !s.Kafka && a.o.Now().Sub(k.since) < quick
+	takingOver := s.Role == pair.Standby && s.SwitchAttempt != 0
+	justChanged := !s.PeerIsKafka && a.o.Now().Sub(k.since) < quick
 	return s.Role == pair.Frozen || s.Role == pair.Promoting || takingOver || justChanged
 }
 
 // Primary returns the address of a broker that can answer for a signpost, or "". In that case,
 // soon reports whether this cluster or its peer may be about to serve.
 func (a *Agent) Primary() (address string, soon bool) {
-	if k := a.snapshot(); k.peer != nil && k.peer.Serving && k.peer.State.Role == pair.Primary && k.peer.State.Pair == k.state.Pair && k.peer.State.Term >= k.state.Term {
+	if k := a.snapshot(); k.peer != nil && k.peer.Serving && k.peer.State.Role == pair.Primary && k.peer.State.PairID == k.state.PairID && k.peer.State.Term >= k.state.Term {
 		return k.address, false
 	}
 	return "", a.Urgent()
@@ -260,14 +260,14 @@ func (a *Agent) Primary() (address string, soon bool) {
 func (a *Agent) view(k *known) *standby.View {
 	now := a.o.Now()
 	return &standby.View{
-		Now: now, Image: k.image, State: k.state, Static: a.o.Static, Serving: a.o.Replicas().Serving(), Waited: now.Sub(k.since),
-		Seen: k.seen, Peer: k.peer, Unreached: k.unreached, Last: k.last, Cluster: a.o.Cluster,
-		Unchanged: now.Sub(k.changed), ThroughAge: now.Sub(k.throughChanged), Clocks: k.clocks, Stampings: k.stampings,
+		Now: now, Image: k.image, State: k.state, StaticConfig: a.o.Static, Serving: a.o.Replicas().Serving(), RoleAge: now.Sub(k.since),
+		HighestTerm: k.seen, Peer: k.peer, PeerError: k.unreached, LastCatalog: k.last, ClusterID: a.o.Cluster,
+		StateAge: now.Sub(k.changed), ProgressAge: now.Sub(k.progressChanged), Clocks: k.clocks, MarkerTimes: k.markerTimes,
 	}
 }
 
 func (k *known) query(kind standby.Kind) standby.Query {
-	return standby.Query{Kind: kind, Pair: k.state.Pair, Term: k.state.Term}
+	return standby.Query{Kind: kind, PairID: k.state.PairID, Term: k.state.Term}
 }
 
 // Drive carries out this broker's rewinds and cuts. On the first active broker, and on any that has
@@ -282,8 +282,8 @@ func (a *Agent) Drive() {
 	k := a.snapshot()
 	a.releaseCleaners(&k)
 	var err error
-	forked := k.peer != nil && k.peer.Course == standby.Forked
-	if a.failures == nil || !k.state.Cutting() || first(k.image) != a.o.ID {
+	forked := k.peer != nil && k.peer.Lineage == standby.DivergedHistory
+	if a.failures == nil || !k.state.CutPending() || first(k.image) != a.o.ID {
 		a.failures = standby.Failures{}
 	}
 	if first(k.image) == a.o.ID || k.seen > k.state.Term || forked {
@@ -297,7 +297,7 @@ func (a *Agent) Drive() {
 	if err != nil && k.failure == nil {
 		a.o.Log.Warn("could not change the state of the pair; retrying", "error", err)
 	}
-	a.learn(k.state.Pair, func(k *known) { k.failure = err })
+	a.learn(k.state.PairID, func(k *known) { k.failure = err })
 }
 
 func first(image *metadata.Image) kafka.BrokerID {
@@ -317,8 +317,8 @@ func (a *Agent) next(k *known) *standby.Command {
 	if changesState || !hasCopies {
 		return c
 	}
-	if v.AwaitsEnds() {
-		v.Peer, v.Unreached = a.askPeer(k, k.address, standby.AskCluster)
+	if v.NeedsPeerReports() {
+		v.Peer, v.PeerError = a.askPeer(k, k.address, standby.AskCluster)
 	}
 	a.addReports(k, v, cutReadLimit, v.NeedsKept())
 	v.Failures = a.failures
@@ -327,8 +327,8 @@ func (a *Agent) next(k *known) *standby.Command {
 
 // addReports adds what the leaders know to a view. Reading their logs ends after a limit.
 func (a *Agent) addReports(k *known, v *standby.View, limit time.Duration, withKept bool) {
-	all := a.gather(k, standby.Query{Kept: withKept})
-	v.Take(all)
+	all := a.gather(k, standby.Query{WithKeptTopics: withKept})
+	v.SetReports(all)
 	v.Logs = a.logsOf(k, all.Reports, limit)
 }
 

@@ -43,13 +43,13 @@ func TestReturningLeaderForgetsTheSourcesOffsets(t *testing.T) {
 			image, _ := d.Apply()
 			a.Apply(image, true)
 		}
-		if got := a.reportOf(&a.known, r, r.Log().EndOffset()).SourceEnd; got != sourceEnd {
+		if got := a.reportOf(&a.known, r, r.Log().EndOffset()).SourceHighWatermark; got != sourceEnd {
 			t.Errorf("after the leaders %v, the source's end is %d, want %d", leaders, got, sourceEnd)
 		}
 	}
 	f([]int32{-1, 1}, 2)
 	f([]int32{2, 1}, kafka.NoOffset)
-	stored := []pair.Deletion{{Start: 1, Heard: 5}}
+	stored := []pair.Deletion{{LogStartOffset: 1, ObservedAt: 5}}
 	if got := a.deletionsOf(r, stored); !slices.Equal(got, stored) {
 		t.Errorf("the held deletions are %v, want %v", got, stored)
 	}

@@ -18,7 +18,7 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		return a.answerRestore(listener, q.Kind, &q.Restore)
 	}
 	if q.Kind != standby.AskStatus && q.Kind != standby.AskOrder {
-		a.hear(q.Pair, q.Term)
+		a.hear(q.PairID, q.Term)
 	}
 	k := a.snapshot()
 	out, state := new(standby.Answer), k.state
@@ -29,12 +29,12 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		state, err = a.command(&standby.Command{})
 	case standby.AskReceipt:
 		for _, f := range standby.ReceiptOf(k.image) {
-			out.Receipt = append(out.Receipt, f.Shared())
+			out.Receipt = append(out.Receipt, f.BeforeRewrite())
 		}
 		if cuts := standby.KeptCuts(k.image); cuts != nil && cuts[len(cuts)-1].Epoch == k.state.Promotion.CutEpoch {
 			out.Cut = &cuts[len(cuts)-1]
 		}
-		if slices.ContainsFunc(out.Receipt, func(f pair.Fork) bool { return !f.Certain() }) {
+		if slices.ContainsFunc(out.Receipt, func(f pair.Fork) bool { return !f.EndIsCertain() }) {
 			out.Reports = a.gather(&k, standby.Query{}).Reports
 		}
 	case standby.AskBroker:
@@ -44,11 +44,11 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 	case standby.AskCluster:
 		out = a.gather(&k, standby.Query{})
 	case standby.AskStatus:
-		out = a.status(&k, q.Details)
+		out = a.status(&k, q.WithDetails)
 	case standby.AskOrder:
 		out.Plan, state, err = a.order(&k, principal, q.Order)
 	case standby.AskPair, standby.AskReach:
-		err = a.acceptStandby(q.Order.Address, q.Kind == standby.AskPair)
+		err = a.acceptStandby(q.Order.OwnAddresses, q.Kind == standby.AskPair)
 	default:
 		err = fmt.Errorf("this release doesn't know the query %q", q.Kind)
 	}
@@ -56,18 +56,18 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		return &standby.Answer{Error: err.Error()}
 	}
 	if q.Kind == standby.AskCatalog || q.Kind == standby.AskReceipt || q.Kind == standby.AskCluster {
-		out.Catalog, out.Digest = k.catalog()
-		if out.Digest == q.Digest {
+		out.Catalog, out.CatalogDigest = k.catalog()
+		if out.CatalogDigest == q.CatalogDigest {
 			out.Catalog = nil
 		}
 	}
 	if k.unreached != nil {
-		out.Unreached = k.unreached.Error()
+		out.PeerError = k.unreached.Error()
 	}
-	out.Cluster, out.State, out.Serving, out.Seen = a.o.Cluster, state, a.o.Replicas().Serving(), k.seen
+	out.ClusterID, out.State, out.Serving, out.HighestTerm = a.o.Cluster, state, a.o.Replicas().Serving(), k.seen
 	out.Listener, out.Brokers = listener, brokersOn(k.image, listener)
-	out.Processes, out.Followed = standby.Processes(k.image), k.followed()
-	out.Oldest, out.Newest = k.image.Provenance().Offset, k.image.Provenance().Offset
+	out.Registrations, out.SourceCheckpoint = standby.Registrations(k.image), k.followed()
+	out.MinMetadataOffset, out.MaxMetadataOffset = k.image.Provenance().Offset, k.image.Provenance().Offset
 	out.Now = a.o.Now().UnixMilli()
 	return out
 }
@@ -84,23 +84,23 @@ func brokersOn(image *metadata.Image, listener string) (all []describe.Broker) {
 func (a *Agent) status(k *known, details bool) *standby.Answer {
 	v, all := a.view(k), new(standby.Answer)
 	if k.state.Role != pair.None && k.state.Role != pair.Restoring {
-		all = a.gather(k, standby.Query{Details: details, Kept: v.NeedsKept()})
+		all = a.gather(k, standby.Query{WithDetails: details, WithKeptTopics: v.NeedsKept()})
 	}
-	v.Take(all)
+	v.SetReports(all)
 	s := standby.Describe(v)
 	if v.Peer != nil {
 		s.Problems = append(s.Problems, all.Problems...)
 	}
 	if details && k.state.Role != pair.Fenced && !k.state.PromotedByRestore() {
 		for _, f := range standby.ReceiptOf(k.image) {
-			s.Receipt = append(s.Receipt, standby.Line{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
+			s.Receipt = append(s.Receipt, standby.ReceiptLine{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
-		if c := standby.CuttingOf(k.image); c != nil {
+		if c := standby.CutStateOf(k.image); c != nil {
 			s.Cut, s.Doubts = c.Sentences(), c.DoubtsAfter(k.state)
-			s.WholeCut, s.Lacking = c.WholeSentences(), slices.Concat(c.Lacking.Absent, c.Lacking.Tiered)
+			s.VerboseCut, s.MissingTopics = c.VerboseSentences(), slices.Concat(c.Lacking.Absent, c.Lacking.Tiered)
 		}
 	}
-	return &standby.Answer{Status: s, Tails: all.Tails}
+	return &standby.Answer{Status: s, SavedTails: all.SavedTails}
 }
 
 // OwnStatus describes the pair with only the partitions that this broker leads. It doesn't block.
@@ -128,14 +128,14 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 		return nil, s, cmp.Or(err, standby.ErrChanged)
 	}
 	v, source := a.view(k), a.probe(k, o)
-	v.Peer, v.Unreached = source.peer, source.unreached
+	v.Peer, v.PeerError = source.peer, source.unreached
 	a.addReports(k, v, planReadLimit, true)
 	v.Now = a.o.Now()
 	plan, c := standby.Decide(v, o, a.o.NewID())
-	pairs := c != nil && o.Verb == standby.Follow && !c.State.Kafka
+	pairs := c != nil && o.Verb == standby.Follow && !c.State.PeerIsKafka
 	ask := func(kind standby.Kind) error {
-		if o.Address == nil {
-			o.Address = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
+		if o.OwnAddresses == nil {
+			o.OwnAddresses = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
 		}
 		_, err := standby.AnswerOf(a.o.Network.Peer(source.address, standby.Query{Kind: kind, Order: o}.Request(), slow))
 		return err
@@ -148,7 +148,7 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 	if c == nil || !o.Confirmed {
 		return plan, s, nil
 	}
-	c.Why = fmt.Sprintf("%s by %s", o.Verb, principal)
+	c.Reason = fmt.Sprintf("%s by %s", o.Verb, principal)
 	if s, err = a.command(c); err != nil || !pairs {
 		return plan, s, err
 	}
@@ -160,9 +160,9 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 
 // probe asks the peer again, or the source that an order names.
 func (a *Agent) probe(k *known, o standby.Order) contact {
-	fresh := known{image: k.image, state: k.state, contact: contact{mark: k.mark}}
-	if o.Source != nil {
-		fresh.state.Addresses, fresh.state.Brokers = o.Source, nil
+	fresh := known{image: k.image, state: k.state, contact: contact{checkpoint: k.checkpoint}}
+	if o.SourceAddresses != nil {
+		fresh.state.BootstrapServers, fresh.state.BrokerAddresses = o.SourceAddresses, nil
 	}
 	switch {
 	case k.state.Role == pair.Restoring:
@@ -172,10 +172,10 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 	case o.Verb != standby.Follow:
 		return contact{unreached: errNotAsked}
 	}
-	fresh.state = pair.State{Link: pair.Link{Addresses: o.Source, Polls: o.Polls}}
+	fresh.state = pair.State{Link: pair.Link{BootstrapServers: o.SourceAddresses, PollsOffsets: o.PollOffsets}}
 	c := a.reach(&fresh, standby.AskCatalog)
-	fresh.state.Kafka = errors.Is(c.unreached, standby.ErrUnsupported)
-	if fresh.state.Kafka {
+	fresh.state.PeerIsKafka = errors.Is(c.unreached, standby.ErrUnsupported)
+	if fresh.state.PeerIsKafka {
 		c = a.reach(&fresh, standby.AskCatalog)
 	}
 	return c
@@ -183,7 +183,7 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 
 // acceptStandby asks the standby first, because a primary that can't would wait at its next start.
 func (a *Agent) acceptStandby(addresses []string, change bool) error {
-	c := a.reach(&known{state: pair.State{Link: pair.Link{Addresses: addresses}}}, standby.AskCurrent)
+	c := a.reach(&known{state: pair.State{Link: pair.Link{BootstrapServers: addresses}}}, standby.AskCurrent)
 	if c.peer == nil {
 		return fmt.Errorf("it can't reach the standby; check --address, and its brokers' highwater.standby.client.config: %w", c.unreached)
 	} else if !change {

@@ -24,42 +24,42 @@ const clockInterval = 5 * time.Second
 // ReadClocks reads the source's clocks, if that is due.
 func (a *Agent) ReadClocks() {
 	k := a.snapshot()
-	if !standby.Feeds(k.peer, k.state) || (k.clocks != nil && a.o.Now().Sub(a.clocksRead) < clockInterval) {
+	if !standby.MayCopyFrom(k.peer, k.state) || (k.clocks != nil && a.o.Now().Sub(a.clocksRead) < clockInterval) {
 		return
 	}
 	a.clocksRead = a.o.Now()
 	brokers := k.peer.Brokers
-	stamping := make([]pair.Stamping, len(brokers))
+	markerTimes := make([]pair.MarkerTime, len(brokers))
 	a.o.Network.Each(len(brokers), func(i int) {
 		sent := a.o.Now().UnixMilli()
 		var shown int64
-		shown, stamping[i] = a.readClock(&k, brokers[i].Address)
-		lead := standby.LeadOf(shown, sent, a.o.Now().UnixMilli())
+		shown, markerTimes[i] = a.readClock(&k, brokers[i].Address)
+		lead := standby.SkewOf(shown, sent, a.o.Now().UnixMilli())
 		if shown > 0 {
-			a.learn(k.state.Pair, func(k *known) { k.clocks = k.clocks.With(brokers[i].ID, lead) })
+			a.learn(k.state.PairID, func(k *known) { k.clocks = k.clocks.With(brokers[i].ID, lead) })
 		}
 	})
-	a.learn(k.state.Pair, func(k *known) {
+	a.learn(k.state.PairID, func(k *known) {
 		current := standby.Clocks{}
 		maps.Copy(current, k.clocks)
-		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.Lead) bool {
+		maps.DeleteFunc(current, func(id kafka.BrokerID, _ standby.ClockSkew) bool {
 			return !slices.ContainsFunc(brokers, func(b describe.Broker) bool { return b.ID == id })
 		})
-		k.clocks, k.stampings = current, k.stampings.After(brokers, stamping)
+		k.clocks, k.markerTimes = current, k.markerTimes.After(brokers, markerTimes)
 	})
 }
 
 // readClock returns 0 if the source doesn't show its time. Kafka shows that of its active
 // controller. Only Highwater stamps its markers.
-func (a *Agent) readClock(k *known, address string) (int64, pair.Stamping) {
-	if k.state.Kafka {
-		return a.readKafkasClock(address), pair.DoesNotStamp
+func (a *Agent) readClock(k *known, address string) (int64, pair.MarkerTime) {
+	if k.state.PeerIsKafka {
+		return a.readKafkasClock(address), pair.MarkerTimeOfAppend
 	}
 	peer, _ := a.askPeer(k, address, standby.AskState)
 	if peer == nil {
-		return 0, pair.MayStamp
+		return 0, pair.MarkerTimeUnknown
 	}
-	return peer.Now, pair.Stamps
+	return peer.Now, pair.MarkerTimeOfDecision
 }
 
 func (a *Agent) readKafkasClock(address string) int64 {
@@ -96,10 +96,10 @@ func (l listing) next(asked time.Time, offset kafka.Offset) listing {
 
 // listed returns a time at which the source had no partition that this cluster lacks, or 0.
 func (k *known) listed() int64 {
-	if k.last == nil || k.clocks == nil || !standby.HasAll(k.image, k.last) {
+	if k.last == nil || k.clocks == nil || !standby.HasAllPartitions(k.image, k.last) {
 		return 0
 	}
-	return k.listing.asked + k.clocks.Range().Least
+	return k.listing.asked + k.clocks.Range().Min
 }
 
 // point is an offset of a log at a time of the source.
@@ -138,11 +138,11 @@ func (c claim) report(log *storage.Log, source *describe.Topic) standby.Claim {
 		return standby.Claim{}
 	}
 	c.commit(log.HighWatermark())
-	out := standby.Claim{Through: c.copied.time, Sure: c.sure, Committed: c.committed.time, Thinned: c.thinned}
+	out := standby.Claim{CompleteUntil: c.copied.time, CertainUntil: c.sure, CommittedUntil: c.committed.time, RecordsRemovedAt: c.thinned}
 	if n := int(log.Partition().Partition); source != nil && n < len(source.Leaders) {
 		// The former leader may have answered while its successor took writes.
 		if leader := source.Leaders[n].ID; leader != kafka.NoBroker && leader != c.source.ID {
-			out.Through, out.Committed = c.sure, min(out.Committed, c.sure)
+			out.CompleteUntil, out.CommittedUntil = c.sure, min(out.CommittedUntil, c.sure)
 		}
 	}
 	return out
@@ -157,8 +157,8 @@ func (c *Copier) noteClaim(k *known, p *part) {
 		if x.complete < p.established.at {
 			return
 		}
-		x.claim.copied = point{x.complete + c.lead.Least, p.Log().EndOffset()}
-		x.claim.sure = min(x.complete, k.listing.current) + c.lead.Least
+		x.claim.copied = point{x.complete + c.skew.Min, p.Log().EndOffset()}
+		x.claim.sure = min(x.complete, k.listing.current) + c.skew.Min
 		x.claim.source = describe.Leader{ID: c.source, Epoch: p.sourceEpoch}
 		x.claim.commit(p.Log().HighWatermark())
 	})
@@ -166,7 +166,7 @@ func (c *Copier) noteClaim(k *known, p *part) {
 
 // noteThinned records that the source has removed records which the copy never had.
 func (c *Copier) noteThinned(p *part) {
-	now := c.a.o.Now().UnixMilli() + c.lead.Most
+	now := c.a.o.Now().UnixMilli() + c.skew.Max
 	c.a.track(idOf(p.Replica), func(x *progress) { x.claim.thinned = now })
 }
 
@@ -212,7 +212,7 @@ func (c *Copier) askNewLeaders(address string) {
 // delete its input as soon as it has committed, as Kafka Streams does. If the cut aborts that
 // commit, the input is needed again.
 func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start kafka.Offset) {
-	switches := k.state.Switch != 0 && k.state.Through.Equal == k.state.Switch
+	switches := k.state.SwitchAttempt != 0 && k.state.Progress.EqualEndsAttempt == k.state.SwitchAttempt
 	if source <= p.Log().LogStartOffset() || switches {
 		return source
 	}
@@ -220,11 +220,11 @@ func (c *Copier) startToFollow(k *known, p *part, source kafka.Offset) (start ka
 		c.noteThinned(p)
 		return source
 	}
-	now := c.a.o.Now().UnixMilli() + c.lead.Most
+	now := c.a.o.Now().UnixMilli() + c.skew.Max
 	c.a.track(idOf(p.Replica), func(x *progress) {
 		x.claim.hear(p.Log(), source, now)
 		for _, d := range x.claim.held {
-			if d.Heard <= k.state.Through.Kept {
+			if d.ObservedAt <= k.state.Progress.EarliestCut {
 				x.claim.start = replica.DeletedBelow(p.Log(), d)
 			}
 		}
@@ -239,15 +239,15 @@ func (c *claim) hear(log *storage.Log, source kafka.Offset, now int64) {
 		return
 	}
 	epoch, _ := log.EpochAt(source - 1)
-	c.held = standby.MergeDeletions(stillHeld(log, c.held, source), []pair.Deletion{{Start: source, Epoch: epoch, Heard: max(now, 1)}})
+	c.held = standby.MergeDeletions(stillHeld(log, c.held, source), []pair.Deletion{{LogStartOffset: source, LastEpoch: epoch, ObservedAt: max(now, 1)}})
 }
 
 // stillHeld returns the deletions that apply to a log. The source may have lost some, and then its
 // start is lower.
 func stillHeld(log *storage.Log, all []pair.Deletion, source kafka.Offset) (held []pair.Deletion) {
 	for _, d := range all {
-		d.Start = min(replica.DeletedBelow(log, d), source)
-		if d.Start > log.LogStartOffset() {
+		d.LogStartOffset = min(replica.DeletedBelow(log, d), source)
+		if d.LogStartOffset > log.LogStartOffset() {
 			held = append(held, d)
 		}
 	}
@@ -279,9 +279,9 @@ func (a *Agent) releaseCleaners(k *known) {
 		a.stable = stableOffsets{}
 		return
 	}
-	now := a.o.Now().UnixMilli() + k.clocks.Range().Most
+	now := a.o.Now().UnixMilli() + k.clocks.Range().Max
 	a.stable.time = min(a.stable.time, now) // a clock may have been set back
-	if k.clocks == nil || k.state.Through.Kept < a.stable.time {
+	if k.clocks == nil || k.state.Progress.EarliestCut < a.stable.time {
 		return
 	}
 	next := stableOffsets{now, map[*storage.Log]kafka.Offset{}}
@@ -299,9 +299,9 @@ func (a *Agent) StoreClaims() {
 	k := a.snapshot()
 	v := a.view(&k)
 	a.addReports(&k, v, 0, false)
-	if c := standby.StoreThrough(v); c != nil {
+	if c := standby.StoreProgress(v); c != nil {
 		_, _ = a.command(c) // otherwise a cut may be a second earlier
-		v.State.Through = c.State.Through
+		v.State.Progress = c.State.Progress
 	}
 	if c := standby.StoreDeletions(v); c != nil {
 		_, _ = a.command(c) // otherwise the next leader hears of them again, unless the source is lost

@@ -59,9 +59,9 @@ type Copier struct {
 	session, epoch int32
 	sent           time.Time // of the last request
 	rounds         int
-	refreshed      int          // the last round that has asked for the catalog
-	askAt          time.Time    // of the next askNewLeaders
-	lead           standby.Lead // of the source's clocks
+	refreshed      int               // the last round that has asked for the catalog
+	askAt          time.Time         // of the next askNewLeaders
+	skew           standby.ClockSkew // of the source's clocks
 }
 
 type part struct {
@@ -76,7 +76,7 @@ type part struct {
 
 // Sources returns the brokers that need a Copier.
 func (a *Agent) Sources() []describe.Broker {
-	if k := a.snapshot(); standby.Feeds(k.peer, k.state) {
+	if k := a.snapshot(); standby.MayCopyFrom(k.peer, k.state) {
 		return k.peer.Brokers
 	}
 	return nil
@@ -101,12 +101,12 @@ func (c *Copier) isSource(b describe.Broker) bool { return b.ID == c.source }
 // Step fetches once. It returns false if there was nothing to ask for, or no response.
 func (c *Copier) Step() bool {
 	k := c.a.snapshot()
-	if !standby.Feeds(k.peer, k.state) {
+	if !standby.MayCopyFrom(k.peer, k.state) {
 		return false
 	}
 	c.assign(&k)
 	sent := c.a.o.Now()
-	c.sent, c.lead = sent, k.clocks.Range()
+	c.sent, c.skew = sent, k.clocks.Range()
 	i := slices.IndexFunc(k.peer.Brokers, c.isSource)
 	// A switch needs the log starts now, and a session reports those of idle partitions late.
 	if k.peer.State.Role == pair.Frozen {
@@ -118,7 +118,7 @@ func (c *Copier) Step() bool {
 		return false
 	}
 	k.address = k.peer.Brokers[i].Address
-	if !k.state.Kafka {
+	if !k.state.PeerIsKafka {
 		req.ReplicaID = extension.RepairReplicaID
 	}
 	if k.peer.State.Role == pair.Frozen || standby.HandedOver(k.peer.State, k.state) {
@@ -157,7 +157,7 @@ func (c *Copier) Step() bool {
 			c.noteClaim(&k, p)
 		}
 	}
-	if k.state.Switch == 0 {
+	if k.state.SwitchAttempt == 0 {
 		c.askNewLeaders(k.address)
 	}
 	return true
@@ -275,7 +275,7 @@ func (c *Copier) take(k *known, as kafka.BrokerID, p *part, q *wire.FetchPartiti
 	if q.DivergingEpoch >= 0 && q.DivergingEndOffset >= 0 {
 		// The source may have been restored since Watch has asked it.
 		source, _ := c.a.askPeer(k, k.address, standby.AskState)
-		if source == nil || source.Course != standby.Continues {
+		if source == nil || source.Lineage != standby.SameHistory {
 			return errMoving
 		}
 		if standby.HandedOver(source.State, k.state) { // it has lost records, and will copy them back
@@ -333,7 +333,7 @@ func (c *Copier) startAt(p *part, start kafka.Offset) error {
 
 // refresh gives k a catalog that is newer than the last response. Kafka's takes too long to read.
 func (c *Copier) refresh(k *known) bool {
-	if c.refreshed != c.rounds && !k.state.Kafka {
+	if c.refreshed != c.rounds && !k.state.PeerIsKafka {
 		c.refreshed = c.rounds
 		k.peer, _ = c.a.askPeer(k, k.address, standby.AskCatalog)
 	}
@@ -344,18 +344,18 @@ func (c *Copier) refresh(k *known) bool {
 // rules.
 func (c *Copier) mayLackTombstones(k *known, p *part, gap bool, retention int64) (stops bool) {
 	now := c.a.o.Now().UnixMilli()
-	g := standby.Gap{Offset: p.at.Offset, Leaders: standby.Leaders{Source: p.sourceEpoch, Own: p.at.LeaderEpoch}}
+	g := standby.Gap{EndOffset: p.at.Offset, LeaderEpochs: standby.LeaderEpochs{Source: p.sourceEpoch, Own: p.at.LeaderEpoch}}
 	// A revived log is old, but was no part of the copy when that was last complete.
 	if gap && !k.isIncomplete(idOf(p.Replica)) {
 		if written, err := p.Log().Health().OldestWrite(); err == nil {
-			g.AllComplete, g.OldestWrite = k.state.Complete, written
+			g.AllCaughtUpAt, g.OldestWrite = k.state.CaughtUpAt, written
 		}
 	}
 	c.a.track(idOf(p.Replica), func(x *progress) {
 		since := x.evidence.Since(g)
 		switch age := now - since; {
 		case p.at.Offset == p.at.LogStart:
-			x.evidence.NoteEmpty(g.Leaders, c.sent.UnixMilli())
+			x.evidence.NoteEmpty(g.LeaderEpochs, c.sent.UnixMilli())
 			x.stop = nil
 		case x.stop != nil && x.stop.offset == p.at.Offset: // a higher retention brings nothing back
 		case gap && since == 0: // the copy wasn't too slow, so the next one needs no pause

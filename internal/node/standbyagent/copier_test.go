@@ -51,7 +51,7 @@ type copyWorld struct {
 func newCopyWorld(t testing.TB, partitions int32, fetch Fetch) *copyWorld {
 	w, d := &copyWorld{now: time.Unix(1000, 0)}, metadatatest.NewDelta(t)
 	var state pair.State
-	state.Role, state.Kafka, state.Version = pair.Standby, true, 1
+	state.Role, state.PeerIsKafka, state.Version = pair.Standby, true, 1
 	metadatatest.Replay(t, d, state.Record(), metadatatest.Topic(1, "t"))
 	topic := describe.Topic{ID: metadatatest.TopicID(1), Name: "t"}
 	for n := range partitions {
@@ -64,7 +64,7 @@ func newCopyWorld(t testing.TB, partitions int32, fetch Fetch) *copyWorld {
 	replicas.Start(w.now, image)
 	a := New(Options{ID: 1, Replicas: func() *replica.Set { return replicas }, Now: func() time.Time { return w.now }})
 	a.Apply(image, true)
-	a.known.peer = &standby.Answer{Course: standby.Continues, Brokers: []describe.Broker{{ID: 7}}, Catalog: &describe.Catalog{Topics: []describe.Topic{topic}}}
+	a.known.peer = &standby.Answer{Lineage: standby.SameHistory, Brokers: []describe.Broker{{ID: 7}}, Catalog: &describe.Catalog{Topics: []describe.Topic{topic}}}
 	w.Copier = a.NewCopier(7, fetch)
 	return w
 }

@@ -82,8 +82,8 @@ func (c *clusterLogs) askLeaders(q standby.ReadLogs, wanted func(topic string) b
 	led := map[kafka.BrokerID][]standby.LogToRead{}
 	for i, r := range c.reports {
 		p := standby.NameOf(c.k.image, r.TopicIDPartition)
-		if wanted(p.Topic) && r.Epoch != kafka.NoLeaderEpoch && c.unread[p] == "" {
-			led[r.Leader] = append(led[r.Leader], standby.LogToRead{TopicIDPartition: r.TopicIDPartition, Epoch: r.Epoch, Index: i})
+		if wanted(p.Topic) && r.LeaderEpoch != kafka.NoLeaderEpoch && c.unread[p] == "" {
+			led[r.Leader] = append(led[r.Leader], standby.LogToRead{TopicIDPartition: r.TopicIDPartition, LeaderEpoch: r.LeaderEpoch, Index: i})
 		}
 	}
 	ids := unfenced(c.k.image)
@@ -91,7 +91,7 @@ func (c *clusterLogs) askLeaders(q standby.ReadLogs, wanted func(topic string) b
 	c.a.o.Network.Each(len(ids), func(i int) {
 		if led[ids[i]] != nil {
 			q := q
-			q.Of = led[ids[i]]
+			q.Logs = led[ids[i]]
 			readings[i] = c.ask(ids[i], &q)
 		}
 	})
@@ -105,7 +105,7 @@ func (c *clusterLogs) askLeaders(q standby.ReadLogs, wanted func(topic string) b
 // ask returns one reading for each log that a broker is asked for. A broker that has failed would
 // be awaited for the whole timeout, so the first one is short.
 func (c *clusterLogs) ask(id kafka.BrokerID, q *standby.ReadLogs) []standby.LogReading {
-	q.Limit = c.deadline.Sub(c.a.o.Now())
+	q.Timeout = c.deadline.Sub(c.a.o.Now())
 	if id == c.a.o.ID {
 		return c.a.readLogs(q)
 	}
@@ -113,10 +113,10 @@ func (c *clusterLogs) ask(id kafka.BrokerID, q *standby.ReadLogs) []standby.LogR
 	query.Logs = q
 	for limit := slow; ; limit *= 4 {
 		left := max(c.deadline.Sub(c.a.o.Now()), 0)
-		q.Limit = min(limit, left)
-		answer, err := standby.AnswerOf(c.a.o.Network.Broker(id, query.Request(), q.Limit+quick))
-		if err != nil || len(answer.Readings) != len(q.Of) {
-			return slices.Repeat([]standby.LogReading{{Error: fmt.Sprintf("broker %d doesn't answer: %v", id, err)}}, len(q.Of))
+		q.Timeout = min(limit, left)
+		answer, err := standby.AnswerOf(c.a.o.Network.Broker(id, query.Request(), q.Timeout+quick))
+		if err != nil || len(answer.Readings) != len(q.Logs) {
+			return slices.Repeat([]standby.LogReading{{Error: fmt.Sprintf("broker %d doesn't answer: %v", id, err)}}, len(q.Logs))
 		}
 		late := slices.ContainsFunc(answer.Readings, func(r standby.LogReading) bool { return r.Error == cutlog.ErrLate.Error() })
 		if !late || limit >= left {
@@ -139,9 +139,9 @@ func (a *Agent) readLogs(q *standby.ReadLogs) []standby.LogReading {
 	if q == nil {
 		return nil
 	}
-	out, deadline := make([]standby.LogReading, len(q.Of)), a.o.Now().Add(q.Limit)
+	out, deadline := make([]standby.LogReading, len(q.Logs)), a.o.Now().Add(q.Timeout)
 	a.forEachLog(len(out), func(i int) {
-		if err := a.readLog(q, q.Of[i], deadline, &out[i]); err != nil {
+		if err := a.readLog(q, q.Logs[i], deadline, &out[i]); err != nil {
 			out[i] = standby.LogReading{Error: err.Error()}
 		}
 	})
@@ -155,7 +155,7 @@ func (a *Agent) readLog(q *standby.ReadLogs, of standby.LogToRead, deadline time
 	}
 	reader := cutlog.Reader{Log: r.Log(), Now: a.o.Now, Deadline: deadline}
 	switch leads, epoch := r.Leads(); {
-	case !leads || epoch != of.Epoch:
+	case !leads || epoch != of.LeaderEpoch:
 		err = errors.New("its leader is changing")
 	case q.Cut != nil:
 		var edit *cutlog.Edit
@@ -197,15 +197,15 @@ func (w *rewrite) retrying() bool {
 }
 
 func (a *Agent) rewriteOf(k *known, r *replica.Replica) rewrite {
-	if w := a.progressOf(idOf(r)).rewrite; w.promotion == k.state.Promotion.Epoch {
+	if w := a.progressOf(idOf(r)).rewrite; w.promotion == k.state.Promotion.FirstLeaderEpoch {
 		return w
 	}
-	return rewrite{promotion: k.state.Promotion.Epoch}
+	return rewrite{promotion: k.state.Promotion.FirstLeaderEpoch}
 }
 
 // cutLogs applies the stored cut to the logs that this broker leads.
 func (a *Agent) cutLogs(k *known) {
-	if !k.state.Cutting() {
+	if !k.state.CutPending() {
 		return
 	}
 	all, version := a.o.Replicas().Standings()
@@ -218,7 +218,7 @@ func (a *Agent) cutLogs(k *known) {
 	if len(all) == 0 || version != k.state.Version {
 		return
 	}
-	if c := standby.CuttingOf(k.image); c != nil && c.Found {
+	if c := standby.CutStateOf(k.image); c != nil && c.Found {
 		a.forEachLog(len(all), func(i int) { a.cutLog(k, all[i]) })
 	}
 }
@@ -247,21 +247,21 @@ func (a *Agent) cutLog(k *known, s replica.Standing) {
 
 // reportCut adds to a report what the cut needs, or what it has done. source may be nil.
 func (a *Agent) reportCut(k *known, s replica.Standing, source *describe.Topic, r *standby.Report) {
-	if k.state.Role == pair.Standby || k.state.Cutting() {
+	if k.state.Role == pair.Standby || k.state.CutPending() {
 		r.Claim = a.progressOf(r.TopicIDPartition).claim.report(s.Log(), source)
 		clean, _ := s.Log().Dir().Clean()
-		r.Claim.Crashed = !clean && k.last == nil
+		r.Claim.UncleanShutdown = !clean && k.last == nil
 	}
-	if k.state.Cutting() {
+	if k.state.CutPending() {
 		w := a.rewriteOf(k, s.Replica)
-		r.Cut, r.Problem, r.Resigned = w.doneIn == s.LeaderEpoch, w.problem, s.Resigned && !w.busy
-		r.Retrying = w.retrying()
+		r.CutApplied, r.Problem, r.Resigned = w.doneIn == s.LeaderEpoch, w.problem, s.Resigned && !w.busy
+		r.CutRetrying = w.retrying()
 		if s.Resigned && w.busy { // this attempt has saved the records, and must not be given up
 			r.Problem = ""
 		}
 	}
 	if first := k.state.Promotion.CutEpoch; k.state.Role == pair.Promoting && first > 0 && s.LastEpoch >= first {
 		epoch, end := s.Log().EndOffsetForEpoch(first - 1)
-		r.Rewritten, r.SharedEpoch = s.Offset-end, epoch
+		r.RewrittenOffsets, r.EpochBeforeRewrite = s.Offset-end, epoch
 	}
 }

@@ -41,10 +41,10 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 		req.Topics, r.Timeout = nil, slow
 	}
 	m := describe.Call[*kmsg.MetadataResponse](r.Reader, req)
-	out := &standby.Answer{Cluster: describe.Text(m.ClusterID), Oldest: max(before.FinalizedFeaturesEpoch, 1)}
+	out := &standby.Answer{ClusterID: describe.Text(m.ClusterID), MinMetadataOffset: max(before.FinalizedFeaturesEpoch, 1)}
 	out.Brokers = describe.BrokersOf(m)
 	slices.SortFunc(out.Brokers, func(a, b describe.Broker) int { return cmp.Compare(a.ID, b.ID) })
-	out.Newest = out.Oldest
+	out.MaxMetadataOffset = out.MinMetadataOffset
 	if !withCatalog || r.Err != nil {
 		return out, r.Err
 	}
@@ -62,14 +62,14 @@ func (a *Agent) readKafka(k *known, at string, withCatalog bool) (*standby.Answe
 	for _, t := range m.Topics {
 		h.Write(t.TopicID[:])
 	}
-	out.Digest = fmt.Sprintf("%x/%d", h.Sum(nil), a.o.Now().Truncate(detailsInterval).Unix())
-	if k.peer != nil && k.peer.Digest == out.Digest {
+	out.CatalogDigest = fmt.Sprintf("%x/%d", h.Sum(nil), a.o.Now().Truncate(detailsInterval).Unix())
+	if k.peer != nil && k.peer.CatalogDigest == out.CatalogDigest {
 		out.Catalog = new(*k.peer.Catalog)
 	} else {
 		out.Catalog = r.details(k, m, before)
 	}
 	r.topics(k, m, out.Catalog)
-	out.Newest = max(r.Features().FinalizedFeaturesEpoch, 1)
+	out.MaxMetadataOffset = max(r.Features().FinalizedFeaturesEpoch, 1)
 	return out, r.Err
 }
 
@@ -90,7 +90,7 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *describe.Cat
 		c.Topics = append(c.Topics, topic)
 	}
 	if c.Hidden {
-		c.Topics = append(c.Topics, ownOffsetsTopic(k.state.Pair))
+		c.Topics = append(c.Topics, ownOffsetsTopic(k.state.PairID))
 	}
 	listed, req := c.ByID(), &kmsg.MetadataRequest{}
 	for t := range k.image.Topics() {
@@ -110,7 +110,7 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *describe.Cat
 
 // details returns a catalog without its topics.
 func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVersionsResponse) *describe.Catalog {
-	c := &describe.Catalog{Kafka: true, Hidden: k.state.Polls, Features: map[string]int16{}, Defaults: map[string]string{}, Notes: []string{
+	c := &describe.Catalog{Kafka: true, Hidden: k.state.PollsOffsets, Features: map[string]int16{}, Defaults: map[string]string{}, Notes: []string{
 		"Kafka's SCRAM secrets, delegation tokens, and configs of groups and client metrics are not copied. Create them here, with client.id=" + extension.LocalClient + ".",
 	}}
 	for _, f := range v.FinalizedFeatures {

@@ -42,7 +42,7 @@ type polled struct {
 func (a *Agent) PollOffsets() {
 	k := a.snapshot()
 	t := k.image.Topic(kafka.ConsumerOffsetsTopic)
-	if !k.state.Polls || !standby.Feeds(k.peer, k.state) || t == nil {
+	if !k.state.PollsOffsets || !standby.MayCopyFrom(k.peer, k.state) || t == nil {
 		return
 	}
 	began, led := a.o.Now().UnixMilli(), make([]*replica.Replica, t.Len())

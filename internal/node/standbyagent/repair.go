@@ -26,7 +26,7 @@ func (a *Agent) HasPartition(id kafka.TopicIDPartition) bool {
 	if !hasSource || t == nil || describe.Local(t.Name) {
 		return false
 	}
-	if !standby.Feeds(k.peer, k.state) {
+	if !standby.MayCopyFrom(k.peer, k.state) {
 		return true
 	}
 	_, listed := leaderOf(k.peer.Catalog, id)
@@ -39,7 +39,7 @@ func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Res
 	if k.state.Role == pair.Restoring {
 		return nil, errOnlyInBackup
 	}
-	if !standby.Feeds(k.peer, k.state) {
+	if !standby.MayCopyFrom(k.peer, k.state) {
 		return nil, cmp.Or(k.unreached, errNoFeed)
 	}
 	leader, _ := leaderOf(k.peer.Catalog, id)
@@ -47,7 +47,7 @@ func (a *Agent) AskLeader(id kafka.TopicIDPartition, req kmsg.Request) (kmsg.Res
 	if i < 0 {
 		return nil, errMoving
 	}
-	if k.state.Kafka {
+	if k.state.PeerIsKafka {
 		asConsumer(req)
 	}
 	return a.o.Network.Peer(k.peer.Brokers[i].Address, req, slow)

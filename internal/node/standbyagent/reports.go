@@ -115,22 +115,22 @@ func (a *Agent) reportOf(k *known, r *replica.Replica, end kafka.Offset) standby
 	if !p.heard {
 		p.sourceEnd = kafka.NoOffset
 	}
-	out := standby.Report{Outdated: p.outdated, StartsLater: p.startsLater, Truncated: p.truncated, Problem: p.problem}
-	out.Fork = pair.Fork{TopicIDPartition: idOf(r), End: end, SourceEnd: p.sourceEnd, Complete: max(p.complete, k.state.Complete)}
-	out.Unfilled = !p.fill.done(r.Log().HighWatermark())
-	out.Begun = out.Unfilled && p.fill.begun
+	out := standby.Report{MayLackTombstones: p.outdated, StartsLater: p.startsLater, TruncatedAt: p.truncated, Problem: p.problem}
+	out.Fork = pair.Fork{TopicIDPartition: idOf(r), EndOffset: end, SourceHighWatermark: p.sourceEnd, CaughtUpAt: max(p.complete, k.state.CaughtUpAt)}
+	out.CatchingUp = !p.fill.done(r.Log().HighWatermark())
+	out.BeganEmpty = out.CatchingUp && p.fill.begun
 	out.Throttled = a.o.Now().Sub(p.throttled) < time.Minute
 	out.Damaged = slices.ContainsFunc(r.Log().Damage(), func(d segment.Damage) bool { return d.End > r.Log().LogStartOffset() })
-	out.OnlySource = out.Damaged && slices.ContainsFunc(r.Findings(), func(f repair.Finding) bool { return f.OnlyPrimary })
+	out.NeedsNewCopy = out.Damaged && slices.ContainsFunc(r.Findings(), func(f repair.Finding) bool { return f.OnlyPrimary })
 	return out
 }
 
 func shared(s replica.Standing, f pair.Fork) kafka.Offset {
-	return s.Shared(s.Position, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End})
+	return s.Shared(s.Position, replication.EpochEnd{Epoch: f.LastEpoch, End: f.EndOffset})
 }
 
 func rewound(s replica.Standing, f pair.Fork) bool {
-	thinned := f.Exceeded && s.Log().Compacted() && s.Offset > s.LogStart
+	thinned := f.HadLongerLog && s.Log().Compacted() && s.Offset > s.LogStart
 	return !thinned && shared(s, f) == s.Offset
 }
 
@@ -162,12 +162,12 @@ func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	if version != k.state.Version {
 		out.State.Version = -1
 	}
-	out.Now, out.Listed = a.o.Now().UnixMilli(), k.listed()
+	out.Now, out.AllPartitionsAt = a.o.Now().UnixMilli(), k.listed()
 	var sources map[kafka.TopicID]*describe.Topic
 	if k.last != nil {
 		sources = k.last.ByID()
 	}
-	isCopy := k.state.Role == pair.Standby || k.state.Cutting()
+	isCopy := k.state.Role == pair.Standby || k.state.CutPending()
 	var stored map[kafka.TopicIDPartition][]pair.Deletion
 	if isCopy {
 		stored = pair.HeldDeletions(k.image)
@@ -175,21 +175,21 @@ func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	for _, s := range all {
 		r := a.reportOf(k, s.Replica, s.Offset)
 		if isCopy {
-			r.Deletions, r.Had = a.deletionsOf(s.Replica, stored[r.TopicIDPartition]), s.LostCopyEnd()
+			r.Deletions, r.LostEndOffset = a.deletionsOf(s.Replica, stored[r.TopicIDPartition]), s.LostCopyEnd()
 		}
-		r.Start, r.Level, r.BelowMinISR = s.LogStart, s.Level, s.BelowMinISR
-		r.Epoch, r.LastEpoch, r.Aborted, r.Settled, r.Whole, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.Settled, s.Whole, s.Resigned
+		r.LogStartOffset, r.ISRCaughtUp, r.BelowMinISR = s.LogStart, s.ISRCaughtUp, s.BelowMinISR
+		r.LeaderEpoch, r.LastEpoch, r.AbortedTxns, r.FullyCommitted, r.FullISR, r.Resigned = s.LeaderEpoch, s.LastEpoch, s.Aborted, s.FullyCommitted, s.FullISR, s.Resigned
 		r.Compacted = s.Log().Compacted()
 		if f, ok := rewinds[r.TopicIDPartition]; ok {
 			r.Rewound = rewound(s, f)
 		}
 		if p := k.state.Promotion; k.state.Role == pair.Primary && p.Term == k.state.Term {
-			r.Forked = forkInLog(s, cmp.Or(p.CutEpoch, p.Epoch))
+			r.ForkInLog = forkInLog(s, cmp.Or(p.CutEpoch, p.FirstLeaderEpoch))
 		}
 		a.reportCut(k, s, sources[r.TopicID], &r)
-		if k.state.Role == pair.Promoting && k.state.Kafka {
+		if k.state.Role == pair.Promoting && k.state.PeerIsKafka {
 			for _, p := range s.Log().Producers() {
-				r.Producer = max(r.Producer, p.ProducerID)
+				r.MaxProducerID = max(r.MaxProducerID, p.ProducerID)
 			}
 		}
 		out.Reports = append(out.Reports, r)
@@ -202,14 +202,17 @@ func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	problem("reach the peer", k.unreached)
 	problem("take the next step", k.failure)
 	out.Problems = append(out.Problems, a.storeProblems()...)
-	if q.Kept {
-		out.Kept = new(a.o.Replicas().Kept(kept.Query{}))
+	if q.WithKeptTopics {
+		out.KeptTopics = new(a.o.Replicas().Kept(kept.Query{}))
 	}
-	if q.Details {
+	if q.WithDetails {
 		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
 		for _, r := range a.o.Replicas().All() {
 			problem("list saved records", storage.SavedTails(r.Log(), func(path string, first, last kafka.Offset) {
-				out.Tails = append(out.Tails, standby.Tail{Broker: a.o.ID, Partition: r.Partition().String(), First: first, Last: last, Path: path, Cut: ofCut.Includes(path)})
+				out.SavedTails = append(out.SavedTails, standby.SavedTail{
+					Broker: a.o.ID, Partition: r.Partition().String(), FirstOffset: first, LastOffset: last,
+					Path: path, SavedByCut: ofCut.Includes(path),
+				})
 			}))
 		}
 	}
@@ -235,33 +238,33 @@ func forkInLog(s replica.Standing, first kafka.LeaderEpoch) *pair.Fork {
 	if deleted || end > s.HighWatermark() {
 		return nil
 	}
-	return &pair.Fork{TopicIDPartition: idOf(s.Replica), End: end, LastEpoch: epoch}
+	return &pair.Fork{TopicIDPartition: idOf(s.Replica), EndOffset: end, LastEpoch: epoch}
 }
 
 // gather returns a report for each partition, in the order of their names. wanted may ask for
-// Details, and for the Kept topics.
+// details and kept topics, as in a Query.
 func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 	ids, q := unfenced(k.image), k.query(standby.AskBroker)
-	q.Details, q.Kept = wanted.Details, wanted.Kept
+	q.WithDetails, q.WithKeptTopics = wanted.WithDetails, wanted.WithKeptTopics
 	answers := make([]*standby.Answer, len(ids))
 	a.o.Network.Each(len(ids), func(i int) {
 		var err error
 		if ids[i] == a.o.ID {
 			answers[i] = a.report(k, q)
-		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), standby.ForSize(quick, k.image))); err != nil {
+		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), standby.ScaleTimeout(quick, k.image))); err != nil {
 			answers[i] = &standby.Answer{Problems: []string{fmt.Sprintf("Broker %d doesn't answer: %v.", ids[i], err)}}
 		}
 	})
 	out, newest := &standby.Answer{Reports: []standby.Report{}}, map[kafka.TopicIDPartition]standby.Report{}
 	for i, b := range answers {
-		out.Listed = max(out.Listed, b.Listed)
-		out.Tails, out.Problems = append(out.Tails, b.Tails...), append(out.Problems, b.Problems...)
+		out.AllPartitionsAt = max(out.AllPartitionsAt, b.AllPartitionsAt)
+		out.SavedTails, out.Problems = append(out.SavedTails, b.SavedTails...), append(out.Problems, b.Problems...)
 		for _, r := range b.Reports {
 			r.Leader = ids[i]
 			if b.State.Version != k.state.Version {
-				r.Settled, r.Level, r.Outdated, r.OnlySource = false, false, false, false
+				r.FullyCommitted, r.ISRCaughtUp, r.MayLackTombstones, r.NeedsNewCopy = false, false, false, false
 			}
-			if r.Epoch >= newest[r.TopicIDPartition].Epoch {
+			if r.LeaderEpoch >= newest[r.TopicIDPartition].LeaderEpoch {
 				newest[r.TopicIDPartition] = r
 			}
 		}
@@ -270,9 +273,9 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 		for n, p := range t.Partitions() {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
 			r, ok := newest[id]
-			if !ok || r.Epoch < p.LeaderEpoch {
-				r = standby.Report{Epoch: kafka.NoLeaderEpoch, Unfilled: true, Problem: "no leader answers in this cluster"}
-				r.Fork = pair.Fork{TopicIDPartition: id, End: pair.UnknownEnd, SourceEnd: kafka.NoOffset, Complete: k.state.Complete}
+			if !ok || r.LeaderEpoch < p.LeaderEpoch {
+				r = standby.Report{LeaderEpoch: kafka.NoLeaderEpoch, CatchingUp: true, Problem: "no leader answers in this cluster"}
+				r.Fork = pair.Fork{TopicIDPartition: id, EndOffset: pair.UnknownEnd, SourceHighWatermark: kafka.NoOffset, CaughtUpAt: k.state.CaughtUpAt}
 			}
 			if !describe.Local(t.Name) {
 				out.Reports = append(out.Reports, r)
@@ -280,8 +283,8 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 		}
 	}
 	standby.MarkIncomplete(k.image, out.Reports)
-	if q.Kept {
-		out.Kept = mergeKept(answers)
+	if q.WithKeptTopics {
+		out.KeptTopics = mergeKept(answers)
 	}
 	return out
 }
@@ -290,8 +293,8 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 func mergeKept(answers []*standby.Answer) *kept.Report {
 	var reports []kept.Report
 	for _, b := range answers {
-		if b.Kept != nil {
-			reports = append(reports, *b.Kept)
+		if b.KeptTopics != nil {
+			reports = append(reports, *b.KeptTopics)
 		}
 	}
 	return new(kept.Merge(reports))

@@ -23,14 +23,14 @@ const syncLimit = 30 * time.Second
 
 func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.RestoreQuery) *standby.Answer {
 	k := a.snapshot()
-	out := &standby.Answer{Cluster: a.o.Cluster, State: k.state}
+	out := &standby.Answer{ClusterID: a.o.Cluster, State: k.state}
 	var err error
 	switch {
-	case q.Target != "" && q.Target != a.o.Cluster:
-		err = fmt.Errorf("this broker belongs to cluster %s, not to %s", a.o.Cluster, q.Target)
+	case q.TargetClusterID != "" && q.TargetClusterID != a.o.Cluster:
+		err = fmt.Errorf("this broker belongs to cluster %s, not to %s", a.o.Cluster, q.TargetClusterID)
 	case kind == standby.RestoreState:
 		err = a.checkCurrent(&k)
-		out.Restore.Empty, out.Restore.Holds = standby.CheckEmpty(k.image) == nil, standby.Holds(k.image)
+		out.Restore.Empty, out.Restore.HoldsDeletions = standby.CheckEmpty(k.image) == nil, standby.HoldsDeletions(k.image)
 		out.Brokers = slices.DeleteFunc(brokersOn(k.image, listener), func(b describe.Broker) bool { return k.image.Broker(b.ID).Fenced })
 	case kind == standby.RestoreLogin:
 		out.Restore.Sender = q.Sender
@@ -38,7 +38,7 @@ func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.Res
 		out.Restore.Survey, err = a.survey(&k)
 	case kind == standby.RestoreStep && q.Order != nil:
 		err = a.restoreStep(&k, q, out)
-	case k.state.Role != pair.Restoring || k.state.Restore.Point != q.Point:
+	case k.state.Role != pair.Restoring || k.state.Restore.PointID != q.PointID:
 		err = errors.New("the cluster is not being restored to this point")
 	case kind == standby.RestoreEnds:
 		out.Restore.Replicas = a.ledLogs()
@@ -78,10 +78,10 @@ func (a *Agent) restoreStep(k *known, q *standby.RestoreQuery, out *standby.Answ
 	if err := a.checkCurrent(k); err != nil {
 		return err
 	}
-	v := &standby.RestoreView{View: a.view(k), Operator: q.Sender, Synced: map[kafka.BrokerID][]standby.ReplicaLog{}}
+	v := &standby.RestoreView{View: a.view(k), Operator: q.Sender, SyncedLogs: map[kafka.BrokerID][]standby.ReplicaLog{}}
 	err := a.askAll(k, standby.RestoreSurvey, slow, func(_ kafka.BrokerID, x *standby.RestoreAnswer) { v.Surveys = append(v.Surveys, x.Survey) })
 	if err == nil && q.Order.Verb == standby.FinishRestore && k.state.Role == pair.Restoring {
-		err = a.askAll(k, standby.RestoreSync, syncLimit, func(id kafka.BrokerID, x *standby.RestoreAnswer) { v.Synced[id] = x.Replicas })
+		err = a.askAll(k, standby.RestoreSync, syncLimit, func(id kafka.BrokerID, x *standby.RestoreAnswer) { v.SyncedLogs[id] = x.Replicas })
 	}
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (a *Agent) askAll(k *known, kind standby.Kind, limit time.Duration, take fu
 }
 
 func (a *Agent) askBroker(k *known, id kafka.BrokerID, kind standby.Kind, limit time.Duration) (*standby.Answer, error) {
-	q := standby.Query{Kind: kind, Restore: standby.RestoreQuery{Target: a.o.Cluster, Point: k.state.Restore.Point}}
+	q := standby.Query{Kind: kind, Restore: standby.RestoreQuery{TargetClusterID: a.o.Cluster, PointID: k.state.Restore.PointID}}
 	if id == a.o.ID { // an only broker may be unable to log in to itself
 		answer := a.answerRestore("", kind, &q.Restore)
 		if answer.Error != "" {
@@ -154,8 +154,8 @@ func (a *Agent) ledLogs() (logs []standby.ReplicaLog) {
 	all, _ := a.o.Replicas().Standings()
 	for _, s := range all {
 		if !s.Resigned {
-			extent := standby.Extent{TopicIDPartition: idOf(s.Replica), Start: s.LogStart, End: s.Offset}
-			logs = append(logs, standby.ReplicaLog{Extent: extent, Epoch: s.LeaderEpoch, LastEpoch: s.LastEpoch, Settled: s.Settled})
+			extent := standby.Extent{TopicIDPartition: idOf(s.Replica), LogStartOffset: s.LogStart, EndOffset: s.Offset}
+			logs = append(logs, standby.ReplicaLog{Extent: extent, LeaderEpoch: s.LeaderEpoch, LastEpoch: s.LastEpoch, FullyCommitted: s.FullyCommitted})
 		}
 	}
 	return logs
@@ -165,7 +165,7 @@ func (a *Agent) ledLogs() (logs []standby.ReplicaLog) {
 func (a *Agent) followerLag() string {
 	all, _ := a.o.Replicas().Standings()
 	for _, s := range all {
-		if !s.Level && !s.Resigned {
+		if !s.ISRCaughtUp && !s.Resigned {
 			return fmt.Sprintf("the followers of %v are behind", s.Partition())
 		}
 	}
@@ -201,14 +201,14 @@ func (a *Agent) appendRestored(q *standby.Append) error {
 		return errors.New("its leader has changed")
 	case len(r.Log().Damage()) > 0:
 		return errors.New("it has damaged records; if no other replica repairs them, stop this broker, and remove the partition's directory")
-	case at.Offset != q.End:
-		return fmt.Errorf("its log ends at %d, not at %d", at.Offset, q.End)
+	case at.Offset != q.EndOffset:
+		return fmt.Errorf("its log ends at %d, not at %d", at.Offset, q.EndOffset)
 	case q.Admits(at.LogStart, at.Offset):
-		return leader.TakeAll(a.o.Now(), at, replica.Fetched{Records: q.Batches, LogStart: q.Start})
+		return leader.TakeAll(a.o.Now(), at, replica.Fetched{Records: q.Batches, LogStart: q.LogStartOffset})
 	case len(q.Batches) > 0:
-		return fmt.Errorf("its log starts at %d, not at %d", at.LogStart, q.Start)
+		return fmt.Errorf("its log starts at %d, not at %d", at.LogStart, q.LogStartOffset)
 	}
-	return leader.StartAt(a.o.Now(), at, q.Start)
+	return leader.StartAt(a.o.Now(), at, q.LogStartOffset)
 }
 
 // renewResigned asks for the leader epochs that this broker needs after replica.Copy.StartAt.
@@ -217,7 +217,7 @@ func (a *Agent) renewResigned(k *known) {
 	all, _ := a.o.Replicas().Standings()
 	for _, s := range all {
 		if s.Resigned {
-			c.Resigned = append(c.Resigned, standby.Report{Fork: pair.Fork{TopicIDPartition: idOf(s.Replica)}, Epoch: s.LeaderEpoch})
+			c.Resigned = append(c.Resigned, standby.Report{Fork: pair.Fork{TopicIDPartition: idOf(s.Replica)}, LeaderEpoch: s.LeaderEpoch})
 		}
 	}
 	if c.Resigned != nil {
@@ -237,10 +237,10 @@ func (a *Agent) syncLogs() ([]standby.ReplicaLog, error) {
 	a.forEachLog(len(replicas), func(i int) {
 		id, log := idOf(replicas[i]), replicas[i].Log()
 		l := led[id]
-		extent := standby.Extent{TopicIDPartition: id, Start: log.LogStartOffset(), End: log.EndOffset()}
-		l.Settled = l.Settled && l.Extent == extent
+		extent := standby.Extent{TopicIDPartition: id, LogStartOffset: log.LogStartOffset(), EndOffset: log.EndOffset()}
+		l.FullyCommitted = l.FullyCommitted && l.Extent == extent
 		l.Extent, l.Damaged = extent, len(log.Damage()) > 0
-		logs[i], errs[i] = l, log.Flush(l.End)
+		logs[i], errs[i] = l, log.Flush(l.EndOffset)
 	})
 	written := map[*storage.Dir]bool{}
 	for _, r := range replicas {

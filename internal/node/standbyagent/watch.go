@@ -37,34 +37,34 @@ func (a *Agent) Watch() (changed bool) {
 	if (next.peer == nil) != (k.peer == nil) || k.unreached == errNotAsked {
 		a.logContact(&s, next.unreached)
 	}
-	a.learn(s.Pair, func(k *known) {
-		if k.state.Source.Since != s.Source.Since {
+	a.learn(s.PairID, func(k *known) {
+		if k.state.SourceCheckpoint.SinceVersion != s.SourceCheckpoint.SinceVersion {
 			return // the answer was compared with another history
 		}
 		k.peer, k.unreached, k.address, k.chosen = next.peer, next.unreached, next.address, next.chosen
-		if standby.Feeds(k.peer, k.state) {
-			k.last, k.mark = k.peer.Catalog, k.peer.Mark(k.state)
-			k.listing = k.listing.next(asked, k.peer.Newest)
+		if standby.MayCopyFrom(k.peer, k.state) {
+			k.last, k.checkpoint = k.peer.Catalog, k.peer.Checkpoint(k.state)
+			k.listing = k.listing.next(asked, k.peer.MaxMetadataOffset)
 		}
 		if kind == standby.AskCurrent && k.peer != nil && k.peer.Confirms(k.image, s) {
 			k.vouched = s.Term
 		}
 	})
-	return next.peer != nil && (k.peer == nil || k.peer.State.Version != next.peer.State.Version || k.peer.Digest != next.peer.Digest)
+	return next.peer != nil && (k.peer == nil || k.peer.State.Version != next.peer.State.Version || k.peer.CatalogDigest != next.peer.CatalogDigest)
 }
 
 func (a *Agent) logContact(s *pair.State, err error) {
 	switch log := a.o.Log; {
 	case err == nil:
-		log.Info("reached the other cluster of the pair", "role", s.Role, "peer", s.Peer)
+		log.Info("reached the other cluster of the pair", "role", s.Role, "peer", s.PeerClusterID)
 	case a.Withheld(s):
 		fix := "start the peer; if it is gone, run highwater standby promote on this cluster"
 		if errors.Is(err, describe.ErrDenied) { // the peer may well run
 			fix = "correct the file in highwater.standby.client.config, or its user's login and ACLs on the peer"
 		}
-		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.Peer, "error", err, "fix", fix)
+		log.Warn("this primary serves nobody until its peer confirms that it wasn't promoted", "peer", s.PeerClusterID, "error", err, "fix", fix)
 	default:
-		log.Warn("could not reach the other cluster of the pair; retrying", "role", s.Role, "peer", s.Peer, "error", err)
+		log.Warn("could not reach the other cluster of the pair; retrying", "role", s.Role, "peer", s.PeerClusterID, "error", err)
 	}
 }
 
@@ -76,8 +76,8 @@ func (a *Agent) askOwnBrokers(k *known) {
 			return
 		}
 		if other, err := standby.AnswerOf(a.o.Network.Broker(ids[i], k.query(standby.AskState).Request(), quick)); err == nil {
-			a.learn(other.State.Pair, func(k *known) {
-				k.seen = max(k.seen, other.Seen)
+			a.learn(other.State.PairID, func(k *known) {
+				k.seen = max(k.seen, other.HighestTerm)
 				if other.Serving {
 					k.vouched = max(k.vouched, other.State.Term)
 				}
@@ -101,17 +101,17 @@ func (a *Agent) reach(k *known, kind standby.Kind) (c contact) {
 		c = k.contact
 		c.peer, c.unreached = a.askPeer(k, c.address, kind)
 		if c.peer != nil {
-			if c.peer.Newest > k.peer.Newest {
+			if c.peer.MaxMetadataOffset > k.peer.MaxMetadataOffset {
 				c.chosen = a.o.Now()
 			}
 			return c
 		}
 	}
-	c = a.choose(k, slices.Concat(k.state.Addresses, k.state.Brokers))
+	c = a.choose(k, slices.Concat(k.state.BootstrapServers, k.state.BrokerAddresses))
 	if c.peer != nil && kind != standby.AskState {
 		c.peer, c.unreached = a.askPeer(k, c.address, kind)
 		if c.peer == nil {
-			c.unreached = standby.Alive{Err: c.unreached}
+			c.unreached = standby.AliveError{Err: c.unreached}
 		}
 	}
 	return c
@@ -127,7 +127,7 @@ func (a *Agent) choose(k *known, addresses []string) (best contact) {
 	})
 	best.unreached = errors.New("it has no address")
 	for _, c := range all {
-		newer := c.peer != nil && (best.peer == nil || c.peer.Newest > best.peer.Newest)
+		newer := c.peer != nil && (best.peer == nil || c.peer.MaxMetadataOffset > best.peer.MaxMetadataOffset)
 		noSignOfLife := best.peer == nil && !standby.MayRun(best.unreached)
 		if newer || noSignOfLife {
 			best = c
@@ -143,12 +143,12 @@ func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *stan
 	if kind == standby.AskState {
 		timeout = quick
 	} else if kind == standby.AskCluster {
-		timeout = standby.ForSize(slow, k.image)
+		timeout = standby.ScaleTimeout(slow, k.image)
 	}
 	if k.peer != nil {
-		q.Digest = k.peer.Digest
+		q.CatalogDigest = k.peer.CatalogDigest
 	}
-	if k.state.Kafka {
+	if k.state.PeerIsKafka {
 		peer, err = a.readKafka(k, address, kind != standby.AskState)
 	} else {
 		peer, err = standby.AnswerOf(a.o.Network.Peer(address, q.Request(), timeout))
@@ -156,17 +156,17 @@ func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *stan
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", address, err)
-	case k.state.Peer != "" && peer.Cluster != k.state.Peer:
-		return nil, fmt.Errorf("%s belongs to another cluster, %s", address, peer.Cluster)
+	case k.state.PeerClusterID != "" && peer.ClusterID != k.state.PeerClusterID:
+		return nil, fmt.Errorf("%s belongs to another cluster, %s", address, peer.ClusterID)
 	case peer.Catalog != nil, kind == standby.AskState, kind == standby.AskCurrent:
-	case q.Digest != "" && q.Digest == peer.Digest:
+	case q.CatalogDigest != "" && q.CatalogDigest == peer.CatalogDigest:
 		peer.Catalog = k.peer.Catalog
 	default:
 		return nil, fmt.Errorf("%s has sent no metadata", address)
 	}
 	if k.state.Role == pair.Standby {
-		peer.Course = standby.CourseOf(peer.Newest, peer.Processes, k.followed())
+		peer.Lineage = standby.LineageOf(peer.MaxMetadataOffset, peer.Registrations, k.followed())
 	}
-	a.hear(peer.State.Pair, peer.State.Term)
+	a.hear(peer.State.PairID, peer.State.Term)
 	return peer, nil
 }

@@ -122,7 +122,7 @@ func (l *Loop) repeat(wake chan struct{}, pause time.Duration, job func()) {
 			switch job(); {
 			case l.Urgent():
 				l.sleep(wake, urgentPause)
-			case l.State().Kafka: // each round reads all of its metadata
+			case l.State().PeerIsKafka: // each round reads all of its metadata
 				l.sleep(wake, drivePause)
 			default:
 				l.sleep(wake, pause)

@@ -26,7 +26,7 @@ func headlineOf(page *clusterPage, role pair.Role, s *standby.Status) headline {
 		return standbyHeadline(s, troubled)
 	case !role.Serves():
 		return unservedHeadline(role)
-	case s != nil && s.Waiting:
+	case s != nil && s.AwaitsPeer:
 		return headline{"bad", "This primary serves no clients until its peer confirms that it wasn't promoted."}
 	case harmed:
 		return headline{"bad", "Clients are affected."}
@@ -55,7 +55,7 @@ func standbyHeadline(s *standby.Status, troubled bool) headline {
 		return headline{"bad", "Neither this standby nor its peer serves clients."}
 	case troubled:
 		return headline{"warn", "This standby needs attention."}
-	case s.Filling:
+	case s.CopyIncomplete:
 		return headline{"warn", "This standby is still being filled."}
 	}
 	return headline{"good", "This standby keeps up with its primary."}

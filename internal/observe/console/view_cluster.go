@@ -122,10 +122,10 @@ func clusterView(query url.Values) (view, error) {
 			page.Pair = strings.TrimSpace(reword(x.Pair.Summary()) + " " + x.Pair.ToolWarning())
 			page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
 			found := rewordAll(x.Pair.Findings())
-			if x.Pair.Restore.Point != "" {
+			if x.Pair.Restore.PointID != "" {
 				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
 			} else if len(found) > 0 {
-				page.Problems = append(page.Problems, problem{Harms: x.Pair.Waiting, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
+				page.Problems = append(page.Problems, problem{Harms: x.Pair.AwaitsPeer, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
 			}
 		}
 		if x.Quorum != nil {

@@ -73,7 +73,7 @@ func groupsView(query url.Values) (view, error) {
 		}
 		page := &groupsPage{Members: []memberRow{}, Notes: []string{}}
 		one := query.Has("id")
-		judged, gaps := readVerdicts(k, lag.Query{Groups: query["id"], Partitions: one})
+		judged, gaps := readVerdicts(k, lag.Query{Groups: query["id"], WithPartitions: one})
 		verdicts := byName(judged)
 		page.Groups, page.Missing = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
 			groups, err := listGroups(k, id, link, func(name string) bool { return !one || name == query.Get("id") })

@@ -65,7 +65,7 @@ func (g *groupRow) adopt(v *lag.Group) {
 		row := &g.Positions[i]
 		row.Verdict = byKey[row.key()]
 		if p := row.Verdict; p != nil && !p.Partial {
-			row.Offset, row.End, row.Lag = p.Offset, &p.End, &p.Records
+			row.Offset, row.End, row.Lag = p.Offset, &p.HighWatermark, &p.Records
 		}
 	}
 	if !v.Partial && len(v.Topics) > 0 {

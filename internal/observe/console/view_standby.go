@@ -33,7 +33,7 @@ type pairCommand struct {
 
 // describePair takes the address of a broker of this cluster for the commands.
 func describePair(s *standby.Status, address string, secured bool) *standbyPage {
-	page := &standbyPage{Role: s.Role, Term: s.Term, Peer: s.Peer, PeerRole: s.PeerRole, Lag: s.Lag, Behind: s.Behind, Notes: list(s.Notes), Commands: []pairCommand{}}
+	page := &standbyPage{Role: s.Role, Term: s.Term, Peer: s.PeerClusterID, PeerRole: s.PeerRole, Lag: s.LagMs, Behind: s.LagOffsets, Notes: list(s.Notes), Commands: []pairCommand{}}
 	offer := func(verb, when string) {
 		line := fmt.Sprintf("highwater standby %s --bootstrap-server %s", verb, address)
 		if secured {
@@ -48,7 +48,7 @@ func describePair(s *standby.Status, address string, secured bool) *standbyPage 
 			offer(standby.Switch, "While both clusters run, swap their roles without a loss")
 		}
 		offer(standby.Promote, "If the primary is lost, make this cluster the primary")
-	case s.Waiting:
+	case s.AwaitsPeer:
 		offer(standby.Promote, "If the peer is gone, and was not promoted, serve clients without it")
 	case s.Role == pair.Fenced && s.PeerRole != pair.None:
 		offer(standby.Rejoin, "Make this cluster the standby of the promoted one")

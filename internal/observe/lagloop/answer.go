@@ -101,7 +101,7 @@ func (l *Loop) describe(now time.Time, p probe) *lag.Log {
 			out.Start, out.End = log.LogStartOffset(), r.HighWatermark()
 			return out
 		}
-		p.Offset, out.First = first, &first
+		p.Offset, out.FirstUnread = first, &first
 	}
 	out.Backlog = log.Arrivals().Backlog(now, p.Offset, r.HighWatermark())
 	if p.ShareGroup != "" {

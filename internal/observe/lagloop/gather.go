@@ -91,7 +91,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 			}
 		}
 		p.Leaderless = leader == kafka.NoBroker
-		if p.Leaderless || p.Unanswered != "" {
+		if p.Leaderless || p.LogError != "" {
 			continue
 		}
 		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Since: p.IdleSince}
@@ -102,7 +102,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 		if len(waiting[x]) == 1 {
 			probes[leader] = append(probes[leader], x)
 		}
-		if c := cmp.Or(p.Owner, f.Outsider); c != nil {
+		if c := cmp.Or(p.Owner, f.NonMember); c != nil {
 			clients[activity.Shorten(c.ID)] = true
 		}
 	}
@@ -139,11 +139,11 @@ func addLogs(calls []call, waiting map[probe][]*lag.Position) (failed map[*lag.P
 		for i, x := range c.question.Probes {
 			for _, p := range waiting[x] {
 				if i >= len(c.answer.Logs) || c.answer.Logs[i] == nil {
-					p.Unanswered, failed[p] = why, c.err == nil || c.err == errSilent
+					p.LogError, failed[p] = why, c.err == nil || c.err == errSilent
 				} else {
 					p.Log = c.answer.Logs[i]
 					if x.ShareGroup != "" {
-						p.Progress = *cmp.Or(p.Log.Progress, &lag.Progress{Standing: p.Log.Age})
+						p.Progress = *cmp.Or(p.Log.Progress, &lag.Progress{UnchangedFor: p.Log.Age})
 					}
 				}
 			}
@@ -159,10 +159,10 @@ func addFetches(calls []call, groups []*lag.Facts) {
 		maps.Copy(throttled, setOf(c.answer.Throttled))
 	}
 	for f, p := range positions(groups) {
-		if c := cmp.Or(p.Owner, f.Outsider); c != nil {
+		if c := cmp.Or(p.Owner, f.NonMember); c != nil {
 			host, _ := netip.ParseAddr(c.Host) // one that isn't valid matches nothing
 			r := reader{p.Topic, activity.Shorten(c.ID), host.Unmap()}
-			p.Fetches, p.Throttled = fetching[r] || throttled[r], throttled[r]
+			p.RecentlyFetched, p.Throttled = fetching[r] || throttled[r], throttled[r]
 		}
 	}
 }
@@ -184,7 +184,7 @@ func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 		req := &kmsg.ReadShareGroupStateSummaryRequest{GroupID: f.Name}
 		for i := range f.Positions {
 			p := &f.Positions[i]
-			p.Unanswered = "its share coordinator doesn't answer"
+			p.LogError = "its share coordinator doesn't answer"
 			if t := image.Topic(p.Topic); t != nil {
 				asked[key{f, t.ID, p.Partition}] = p
 				req.Topics = append(req.Topics, kmsg.ReadShareGroupStateSummaryRequestTopic{
@@ -198,7 +198,7 @@ func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 		for _, t := range r.Topics {
 			for _, x := range t.Partitions {
 				if p := asked[key{r.group, t.TopicID, x.Partition}]; p != nil && x.ErrorCode == 0 {
-					p.Offset, p.Finished, p.Unanswered = x.StartOffset, int64(max(x.DeliveryCompleteCount, 0)), ""
+					p.Offset, p.DeliveryCompleteCount, p.LogError = x.StartOffset, int64(max(x.DeliveryCompleteCount, 0)), ""
 				}
 			}
 		}

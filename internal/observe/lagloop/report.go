@@ -39,7 +39,7 @@ func (l *Loop) report(ctx context.Context, q lag.Query, visible api.Visible) (r 
 	}
 	now := time.Now()
 	for _, f := range groups {
-		r.Groups = append(r.Groups, lag.Judge(now, f, q.Partitions))
+		r.Groups = append(r.Groups, lag.Judge(now, f, q.WithPartitions))
 	}
 	r.Sort()
 	return r
@@ -69,7 +69,7 @@ func (l *Loop) hide(groups []*lag.Facts, visible api.Visible) {
 		all := len(f.Positions)
 		f.Positions = slices.DeleteFunc(f.Positions, func(p lag.Position) bool { return hidden(p.Topic) })
 		f.Uncommitted = slices.DeleteFunc(f.Uncommitted, func(p lag.Position) bool { return hidden(p.Topic) })
-		f.Hidden = len(f.Positions) < all
+		f.HasHiddenTopics = len(f.Positions) < all
 		for i := range f.Events {
 			f.Events[i].Reason = topicWord.ReplaceAllStringFunc(f.Events[i].Reason, withoutTopic)
 		}

@@ -205,9 +205,9 @@ func (l *Loop) findLosses(groups []*lag.Facts) (warnings []warning, suspects map
 		}
 	}
 	for f, all := range news {
-		p := slices.MaxFunc(all, func(a, b *lag.Position) int { return cmp.Compare(a.Loss.Offsets, b.Loss.Offsets) })
-		message, from, end := "records were deleted before the group had committed them", p.Loss.From, p.Loss.End
-		if p.Loss.Offsets == 0 {
+		p := slices.MaxFunc(all, func(a, b *lag.Position) int { return cmp.Compare(a.Loss.Total, b.Loss.Total) })
+		message, from, end := "records were deleted before the group had committed them", p.Loss.Start, p.Loss.End
+		if p.Loss.Total == 0 {
 			message, from, end = "offsets after the group's commit were deleted, and may have been records", p.Offset, p.Log.Start
 		}
 		warnings = append(warnings, warning{message, []any{"group", f.Name, "partition", p.TopicPartition.String(),

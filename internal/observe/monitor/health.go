@@ -75,7 +75,7 @@ func (m *Monitor) health(_ context.Context, query url.Values) (any, bool, error)
 	if p := m.staleness(); p != "" {
 		v.Problems = append(v.Problems, p)
 	}
-	if b := m.broker.Load(); b != nil && b.Standby != nil && b.Standby().Waiting {
+	if b := m.broker.Load(); b != nil && b.Standby != nil && b.Standby().AwaitsPeer {
 		v.Problems = append(v.Problems, "this primary serves nobody until its peer confirms it; see highwater standby status")
 	}
 	note := func(to *[]string, what string, n int64) {

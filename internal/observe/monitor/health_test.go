@@ -115,7 +115,7 @@ func TestHealth(t *testing.T) {
 func TestWaitingPrimary(t *testing.T) {
 	for _, waiting := range []bool{false, true} {
 		n := newTestNode(t)
-		n.broker.Store(&Broker{Standby: func() *standby.Status { return &standby.Status{Waiting: waiting} }})
+		n.broker.Store(&Broker{Standby: func() *standby.Status { return &standby.Status{AwaitsPeer: waiting} }})
 		if got, ok := n.get("/health"); ok == waiting || n.readiness() != "" {
 			t.Errorf("waiting is %v: /health says %s, and /readyz %q", waiting, got, n.readiness())
 		}

@@ -8,7 +8,7 @@ import (
 
 // explain returns one sentence with the evidence and the remedy. p is the partition that has given
 // the group its cause, or nil if a commit is missing. Users' text is always quoted.
-func (t *trial) explain(g *Group, p *Position) string {
+func (t *evaluation) explain(g *Group, p *Position) string {
 	switch g.Cause {
 	case None:
 		if g.Records == 0 {
@@ -40,7 +40,7 @@ func (t *trial) explain(g *Group, p *Position) string {
 			slow = "needs longer for one poll than share.record.lock.duration.ms"
 		}
 		return fmt.Sprintf("The group has stood at offset %d of %v for %s while records wait; see in the log of %v whether it hangs, fails on a record, doesn't commit, or %s.",
-			p.Offset, p.TopicPartition, ageText(min(p.age(), p.Progress.Standing), p.Log.AtLeast && p.age() < p.Progress.Standing), t.readerName(p), slow)
+			p.Offset, p.TopicPartition, ageText(min(p.age(), p.Progress.UnchangedFor), p.Log.AtLeast && p.age() < p.Progress.UnchangedFor), t.readerName(p), slow)
 	case Throttled:
 		return fmt.Sprintf("A quota pauses the fetches of %v from %s; raise its consumer_byte_rate or request_percentage with highwater configs.", t.readerName(p), p.Topic)
 	case Offline:
@@ -54,7 +54,7 @@ func (t *trial) explain(g *Group, p *Position) string {
 	return t.explainUnknown(p)
 }
 
-func (t *trial) readerName(p *Position) string {
+func (t *evaluation) readerName(p *Position) string {
 	if c := t.knownReader(t.now, p); c != nil {
 		return c.String()
 	}
@@ -62,7 +62,7 @@ func (t *trial) readerName(p *Position) string {
 }
 
 // lastDeparture returns a clause about the last member, if its reason for leaving is known.
-func (t *trial) lastDeparture() string {
+func (t *evaluation) lastDeparture() string {
 	if len(t.Events) == 0 {
 		return ""
 	}
@@ -73,12 +73,12 @@ func (t *trial) lastDeparture() string {
 	return fmt.Sprintf(", and %v left %s ago with the reason %q", e.Client, text(t.now.Sub(e.At)), e.Reason)
 }
 
-func (t *trial) explainRebalances() string {
-	if t.Rebalance >= settleTime && !t.flaps() || len(t.recent(slowCycles)) == 0 {
-		if t.Awaited == nil {
-			return fmt.Sprintf("A rebalance has been running for %s; read the members' logs.", text(t.Rebalance))
+func (t *evaluation) explainRebalances() string {
+	if t.RebalanceAge >= settleTime && !t.flaps() || len(t.recent(slowCycles)) == 0 {
+		if t.AwaitedMember == nil {
+			return fmt.Sprintf("A rebalance has been running for %s; read the members' logs.", text(t.RebalanceAge))
 		}
-		return fmt.Sprintf("A rebalance has waited for %v for %s; restart that consumer if it hangs.", t.Awaited, text(t.Rebalance))
+		return fmt.Sprintf("A rebalance has waited for %v for %s; restart that consumer if it hangs.", t.AwaitedMember, text(t.RebalanceAge))
 	}
 	events, what := returns(t.recent(slowCycles)), "joined and left again"
 	if len(events) < 2 {
@@ -93,7 +93,7 @@ func (t *trial) explainRebalances() string {
 		what, len(events), text(t.now.Sub(events[0].At)), last.Client, reason)
 }
 
-func (t *trial) explainSlow(g *Group, p *Position) string {
+func (t *evaluation) explainSlow(g *Group, p *Position) string {
 	evidence := fmt.Sprintf("The group reads, but %v is %s behind in %v", t.readerName(p), ageText(p.age(), p.Log.AtLeast), p.TopicPartition)
 	read, written, known := t.rates()
 	if known {
@@ -110,20 +110,20 @@ func (t *trial) explainSlow(g *Group, p *Position) string {
 	return evidence + "; add consumers, or make them faster."
 }
 
-func (t *trial) explainUnknown(p *Position) string {
+func (t *evaluation) explainUnknown(p *Position) string {
 	switch u := t.firstUncommitted(); {
 	case p == nil && u != nil && u.Owner != nil:
 		return fmt.Sprintf("The group has no commit in %v, so it is not known whether records wait there; if that lasts, see in the log of %v whether it fails on the first ones.", u.TopicPartition, u.Owner)
 	case p == nil && u != nil:
 		return fmt.Sprintf("The group has no commit in %v and no members, so records may wait there; start its consumers, or delete the group if nobody needs it.", u.TopicPartition)
-	case p == nil && t.Hidden:
+	case p == nil && t.HasHiddenTopics:
 		return "The group has no commits that you may see, so its position is not known."
 	case p == nil && t.Members == 0:
 		return fmt.Sprintf("The group has no commits and no members, so its position is not known%s; start its consumers, or delete the group if nobody needs it.", t.lastDeparture())
 	case p == nil:
 		return "The group has not committed yet, so its position is not known."
 	case p.Log == nil:
-		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater %s --describe.", p.TopicPartition, p.Unanswered, t.tool())
+		return fmt.Sprintf("The lag in %v is not known, because %s; try highwater %s --describe.", p.TopicPartition, p.LogError, t.tool())
 	case p.Log.Unexamined:
 		return fmt.Sprintf("The leader of %v has restarted, and what follows offset %d is not known yet; ask again in a moment.", p.TopicPartition, p.Offset)
 	case p.doubtfulRemotely():
@@ -135,7 +135,7 @@ func (t *trial) explainUnknown(p *Position) string {
 		return fmt.Sprintf("The leader of %v is new or has restarted, and doesn't know how long a transaction has been open at offset %d; ask again in a minute.", p.TopicPartition, p.Log.Transaction.First)
 	case p.Log.AtLeast && !t.stands(p) && !t.trails(p):
 		return fmt.Sprintf("The leader of %v is new or has restarted, and doesn't know how long offset %d has waited; ask again in a minute.", p.TopicPartition, p.Offset)
-	case p.Progress.Rewound && !t.stands(p):
+	case p.Progress.MovedBack && !t.stands(p):
 		return fmt.Sprintf("The commit in %v has just moved back; ask again in a minute.", p.TopicPartition)
 	case p.Log.Released:
 		return fmt.Sprintf("A long transaction in %v has just ended; ask again in a minute.", p.TopicPartition)
@@ -146,14 +146,14 @@ func (t *trial) explainUnknown(p *Position) string {
 }
 
 // tool returns the tool for the group's type.
-func (t *trial) tool() string {
+func (t *evaluation) tool() string {
 	if t.Type == "share" || t.Type == "streams" {
 		return t.Type + "-groups"
 	}
 	return "consumer-groups"
 }
 
-func (t *trial) explainLoss(missed int64) string {
+func (t *evaluation) explainLoss(missed int64) string {
 	if missed == 0 {
 		for i := range t.Positions {
 			if p := &t.Positions[i]; p.mayLackRecords() {
@@ -164,8 +164,8 @@ func (t *trial) explainLoss(missed int64) string {
 		return ""
 	}
 	p := slices.MaxFunc(t.Positions, func(a, b Position) int { return a.Loss.At.Compare(b.Loss.At) })
-	sentence := fmt.Sprintf("Offsets %d to %d of %v were deleted before the group had committed them", p.Loss.From, p.Loss.End-1, p.TopicPartition)
-	if more := missed - (p.Loss.End - p.Loss.From); more > 0 {
+	sentence := fmt.Sprintf("Offsets %d to %d of %v were deleted before the group had committed them", p.Loss.Start, p.Loss.End-1, p.TopicPartition)
+	if more := missed - (p.Loss.End - p.Loss.Start); more > 0 {
 		sentence += fmt.Sprintf(", and so were %d more", more)
 	}
 	return sentence + "."

@@ -42,8 +42,8 @@ const (
 // byGravity has the gravest cause last.
 var byGravity = []Cause{None, Unknown, Slow, NoMembers, Throttled, Stuck, Rebalancing, Transaction, Offline}
 
-// trial is the work on one group.
-type trial struct {
+// evaluation is the work on one group.
+type evaluation struct {
 	*Facts
 	now      time.Time
 	patience time.Duration
@@ -54,7 +54,7 @@ type trial struct {
 
 // Judge returns the verdict on a group, with that on each partition if detailed is set.
 func Judge(now time.Time, f *Facts, detailed bool) Group {
-	t := &trial{Facts: f, now: now, patience: f.Commits.patience(), busy: map[Client]bool{}}
+	t := &evaluation{Facts: f, now: now, patience: f.CommitTimes.patience(), busy: map[Client]bool{}}
 	for i := range f.Positions {
 		p := &f.Positions[i]
 		if reader := f.reader(now, p); reader != nil && t.trails(p) && !t.stands(p) {
@@ -84,7 +84,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	if g.Cause == None && (noCommits || f.firstUncommitted() != nil) {
 		g.Cause, worst = Unknown, nil
 	}
-	unsettled := t.flaps() || t.Rebalance >= usualPatience || noCommits && t.cyclesWithoutCommit()
+	unsettled := t.flaps() || t.RebalanceAge >= usualPatience || noCommits && t.cyclesWithoutCommit()
 	if (g.Cause == None || g.Cause == Unknown) && unsettled {
 		g.Cause = Rebalancing
 	}
@@ -96,7 +96,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 var unknownAmount = Amount{AtLeast: true, Partial: true}
 
 // add adds a partition's lag to the sums. It keeps the topics and their partitions sorted.
-func (t *trial) add(g *Group, p *Position, amount Amount, cause Cause, detailed bool) {
+func (t *evaluation) add(g *Group, p *Position, amount Amount, cause Cause, detailed bool) {
 	i, listed := slices.BinarySearchFunc(g.Topics, p.Topic, func(x Topic, name string) int { return cmp.Compare(x.Name, name) })
 	if !listed {
 		g.Topics = slices.Insert(g.Topics, i, Topic{Name: p.Topic})
@@ -109,7 +109,7 @@ func (t *trial) add(g *Group, p *Position, amount Amount, cause Cause, detailed 
 	}
 	x := Partition{p.Partition, p.Offset, -1, amount, cause, t.knownReader(t.now, p)}
 	if p.Log != nil {
-		x.End = p.Log.End
+		x.HighWatermark = p.Log.End
 	}
 	i, _ = slices.BinarySearchFunc(topic.Partitions, p.Partition, func(x Partition, n int32) int { return cmp.Compare(x.Partition, n) })
 	topic.Partitions = slices.Insert(topic.Partitions, i, x)
@@ -124,7 +124,7 @@ func WithoutCoordinator(name string) Group {
 	}
 }
 
-func (t *trial) cause(p *Position) Cause {
+func (t *evaluation) cause(p *Position) Cause {
 	switch reader := t.reader(t.now, p); {
 	case p.Leaderless:
 		return Offline
@@ -144,7 +144,7 @@ func (t *trial) cause(p *Position) Cause {
 		return Throttled
 	case p.Log.Transaction != nil && p.Log.Transaction.Age >= trailingAge:
 		return Transaction
-	case reader == nil || p.Log.Released || t.justBegan(reader) || p.Progress.Rewound && !t.stands(p):
+	case reader == nil || p.Log.Released || t.justBegan(reader) || p.Progress.MovedBack && !t.stands(p):
 		return Unknown
 	case t.stands(p) && t.joinedWithin(t.patience, reader): // it isn't to blame for the time before
 		return Unknown
@@ -154,8 +154,8 @@ func (t *trial) cause(p *Position) Cause {
 	return Slow
 }
 
-func (t *trial) causeWithoutReader(p *Position) Cause {
-	mayHaveOutsider := t.NeverJoined && t.Outsider == nil && t.Watched < usualPatience
+func (t *evaluation) causeWithoutReader(p *Position) Cause {
+	mayHaveOutsider := t.OffsetsOnly && t.NonMember == nil && t.ObservedFor < usualPatience
 	switch {
 	case !p.unread():
 		return p.noCause()
@@ -183,17 +183,17 @@ func (f *Facts) reader(now time.Time, p *Position) *Client {
 	if f.Members > 0 {
 		return p.Owner
 	}
-	patience := f.Commits.patience()
-	keepsCommitting := now.Sub(f.Commits[0]) < patience && f.Commits[0].Sub(f.Commits[2]) < 2*patience
-	if p.Fetches || keepsCommitting {
-		return f.Outsider
+	patience := f.CommitTimes.patience()
+	keepsCommitting := now.Sub(f.CommitTimes[0]) < patience && f.CommitTimes[0].Sub(f.CommitTimes[2]) < 2*patience
+	if p.RecentlyFetched || keepsCommitting {
+		return f.NonMember
 	}
 	return nil
 }
 
 // knownReader is like reader, but nil if that may be the wrong one of several outsiders.
 func (f *Facts) knownReader(now time.Time, p *Position) *Client {
-	if f.Members == 0 && p.OtherOutsider {
+	if f.Members == 0 && p.MayBeOtherNonMember {
 		return nil
 	}
 	return f.reader(now, p)
@@ -211,24 +211,26 @@ func (f *Facts) firstUncommitted() *Position {
 
 func (p *Position) mayHaveRecords() bool { return p.Log == nil || p.Log.Start < p.Log.End }
 
-func (t *trial) abandoned(p *Position) bool { return !t.hasConsumer(t.now, p) }
+func (t *evaluation) abandoned(p *Position) bool { return !t.hasConsumer(t.now, p) }
 
-func (t *trial) stands(p *Position) bool { return min(p.age(), p.Progress.Standing) >= t.patience }
-
-func (t *trial) trails(p *Position) bool { return p.age()-p.Progress.Standing >= trailingAge }
-
-func (t *trial) justBegan(reader *Client) bool {
-	return t.Watched < settleTime || t.joinedWithin(settleTime, reader)
+func (t *evaluation) stands(p *Position) bool {
+	return min(p.age(), p.Progress.UnchangedFor) >= t.patience
 }
 
-func (t *trial) joinedWithin(while time.Duration, reader *Client) bool {
+func (t *evaluation) trails(p *Position) bool { return p.age()-p.Progress.UnchangedFor >= trailingAge }
+
+func (t *evaluation) justBegan(reader *Client) bool {
+	return t.ObservedFor < settleTime || t.joinedWithin(settleTime, reader)
+}
+
+func (t *evaluation) joinedWithin(while time.Duration, reader *Client) bool {
 	return slices.ContainsFunc(t.recent(while), func(e Event) bool {
-		return e.Kind == Joined && e.Client.Member == reader.Member
+		return e.Kind == Joined && e.Client.MemberID == reader.MemberID
 	})
 }
 
 // recent returns the events of the last while.
-func (t *trial) recent(while time.Duration) []Event {
+func (t *evaluation) recent(while time.Duration) []Event {
 	events := t.Events
 	for len(events) > 0 && t.now.Sub(events[0].At) > while {
 		events = events[1:]
@@ -242,8 +244,8 @@ func returns(events []Event) (departures []Event) {
 	joined := map[string]bool{}
 	for _, e := range events {
 		if e.Kind == Joined {
-			joined[e.Client.Member] = true
-		} else if e.Kind == Left && joined[e.Client.Member] {
+			joined[e.Client.MemberID] = true
+		} else if e.Kind == Left && joined[e.Client.MemberID] {
 			departures = append(departures, e)
 			clear(joined)
 		}
@@ -252,7 +254,7 @@ func returns(events []Event) (departures []Event) {
 }
 
 // flaps reports whether members keep coming and going right now.
-func (t *trial) flaps() bool {
+func (t *evaluation) flaps() bool {
 	left := returns(t.recent(2 * time.Minute))
 	return len(left) >= 3 && t.now.Sub(left[len(left)-1].At) < usualPatience
 }
@@ -261,13 +263,13 @@ func (t *trial) flaps() bool {
 const slowCycles = 20 * time.Minute
 
 // cyclesWithoutCommit finds members that keep failing before their first commit, even slowly.
-func (t *trial) cyclesWithoutCommit() bool {
+func (t *evaluation) cyclesWithoutCommit() bool {
 	left := returns(t.recent(slowCycles))
-	return len(left) >= 3 && t.Commits[0].Before(left[len(left)-3].At)
+	return len(left) >= 3 && t.CommitTimes[0].Before(left[len(left)-3].At)
 }
 
 // unsettled reports whether rebalances explain a late partition.
-func (t *trial) unsettled(p *Position) bool {
+func (t *evaluation) unsettled(p *Position) bool {
 	rounds, last := 0, time.Time{}
 	for _, e := range t.recent(time.Minute) {
 		if e.Kind != Joined && e.At.Sub(last) >= time.Second {
@@ -275,8 +277,8 @@ func (t *trial) unsettled(p *Position) bool {
 		}
 	}
 	left := returns(t.recent(slowCycles))
-	neverCommits := len(left) >= 2 && t.now.Sub(left[len(left)-2].At) <= min(p.age(), p.Progress.Standing)
-	return t.flaps() || rounds >= 4 || neverCommits || t.Rebalance >= settleTime
+	neverCommits := len(left) >= 2 && t.now.Sub(left[len(left)-2].At) <= min(p.age(), p.Progress.UnchangedFor)
+	return t.flaps() || rounds >= 4 || neverCommits || t.RebalanceAge >= settleTime
 }
 
 // maxDoubtful is more offsets than markers and aborted records usually take at the end of a log.
@@ -319,7 +321,7 @@ func (p *Position) age() time.Duration {
 }
 
 func (p *Position) amount(cause Cause, uncertain int64) Amount {
-	a, l := Amount{Missed: p.Loss.Offsets, Uncertain: uncertain}, p.Log
+	a, l := Amount{Missed: p.Loss.Total, Uncertain: uncertain}, p.Log
 	if l == nil || l.Unexamined && !p.unread() || p.doubtfulRemotely() {
 		a.Partial, a.AtLeast = true, true
 		if uncertain > 0 && l.Expires != nil {
@@ -331,7 +333,7 @@ func (p *Position) amount(cause Cause, uncertain int64) Amount {
 	if !p.unread() && !blocked {
 		return a
 	}
-	a.Records = max(l.End-max(p.Offset+p.Finished, l.Start), 0)
+	a.Records = max(l.End-max(p.Offset+p.DeliveryCompleteCount, l.Start), 0)
 	a.Seconds, a.AtLeast, a.Partial = seconds(p.age()), l.AtLeast, l.ExpiryUnknown
 	if blocked {
 		a.Seconds, a.AtLeast = max(a.Seconds, seconds(l.Transaction.Age)), a.AtLeast || l.Transaction.AtLeast
@@ -352,7 +354,7 @@ func (p *Position) commitExpiresFirst() bool {
 }
 
 // rates returns the offsets per second in the partitions that are late.
-func (t *trial) rates() (read, written float32, known bool) {
+func (t *evaluation) rates() (read, written float32, known bool) {
 	known = true
 	for i := range t.Positions {
 		switch p := &t.Positions[i]; {
@@ -369,7 +371,7 @@ func (t *trial) rates() (read, written float32, known bool) {
 	return read, written, known
 }
 
-func (t *trial) trend(cause Cause) Trend {
+func (t *evaluation) trend(cause Cause) Trend {
 	switch read, written, known := t.rates(); {
 	case cause == None:
 		return Steady

@@ -16,8 +16,8 @@ const s = time.Second
 
 // facts has one member, whose next record has waited for age.
 func facts(age, standing time.Duration) (*Facts, *Position) {
-	f := &Facts{Name: "g", Members: 1, Watched: time.Hour, Positions: []Position{{
-		TopicPartition: kafka.TopicPartition{Topic: "t"}, Offset: 10, Owner: &Client{"app\n", "10.0.0.1", "m"}, Progress: Progress{Standing: standing, Rate: 1},
+	f := &Facts{Name: "g", Members: 1, ObservedFor: time.Hour, Positions: []Position{{
+		TopicPartition: kafka.TopicPartition{Topic: "t"}, Offset: 10, Owner: &Client{"app\n", "10.0.0.1", "m"}, Progress: Progress{UnchangedFor: standing, Rate: 1},
 		Log: &Log{Backlog: arrival.Backlog{End: 100, Unread: age > 0, Age: age, Rate: 2}},
 	}}}
 	return f, &f.Positions[0]
@@ -30,7 +30,7 @@ func cycles(every time.Duration, same bool) change {
 	return func(f *Facts, _ *Position) {
 		for i := range time.Duration(3) {
 			at := now.Add((i - 2) * every)
-			f.Events = append(f.Events, Event{at.Add(-every / 2), Joined, Client{Member: fmt.Sprint(i, true)}, ""},
+			f.Events = append(f.Events, Event{at.Add(-every / 2), Joined, Client{MemberID: fmt.Sprint(i, true)}, ""},
 				Event{at, Left, Client{"app", "h", fmt.Sprint(i, same)}, "poll\x1b timeout"})
 		}
 	}
@@ -50,8 +50,8 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s: %s", g.Cause, got, cause, text)
 		}
 	}
-	outsider := func(f *Facts, _ *Position) { f.Outsider, f.Commits = &Client{ID: "own"}, Rhythm{now} }
-	checkpoints := func(f *Facts, _ *Position) { f.Commits = Rhythm{now, now.Add(-300 * s), now.Add(-601 * s)} }
+	outsider := func(f *Facts, _ *Position) { f.NonMember, f.CommitTimes = &Client{ID: "own"}, CommitTimes{now} }
+	checkpoints := func(f *Facts, _ *Position) { f.CommitTimes = CommitTimes{now, now.Add(-300 * s), now.Add(-601 * s)} }
 	throttled := func(_ *Facts, p *Position) { p.Throttled = true }
 	open := func(age time.Duration) change {
 		return func(_ *Facts, p *Position) {
@@ -66,7 +66,7 @@ func TestJudge(t *testing.T) {
 	f(s, s, None, "", throttled)
 	f(s, s, None, "", cycles(10*s, false))
 	f(0, time.Hour, None, "", open(30*s))
-	f(s, s, None, "", empty, outsider, func(_ *Facts, p *Position) { p.Fetches = true })
+	f(s, s, None, "", empty, outsider, func(_ *Facts, p *Position) { p.RecentlyFetched = true })
 
 	f(s, s, NoMembers, "growing Nobody reads t-0 from offset 10", empty)
 	f(s, s, NoMembers, "", empty, outsider)
@@ -74,7 +74,7 @@ func TestJudge(t *testing.T) {
 	f(s, s, Rebalancing, `client "app" at h with the reason "poll\x1b timeout"`, cycles(10*s, true))
 	f(s, s, Rebalancing, "3 times", empty, cycles(10*s, true))
 	f(900*s, 900*s, Rebalancing, "", cycles(300*s, true))
-	f(s, s, Rebalancing, `waited for client "app\n"`, func(f *Facts, p *Position) { f.Rebalance, f.Awaited = 50*s, p.Owner })
+	f(s, s, Rebalancing, `waited for client "app\n"`, func(f *Facts, p *Position) { f.RebalanceAge, f.AwaitedMember = 50*s, p.Owner })
 	f(0, 50*s, Transaction, `"pay" of producer 7 has blocked t-0 at offset 11 for 50s`, open(50*s))
 	f(50*s, 50*s, Stuck, "offset 10 of t-0 for 50s")
 	f(500*s, 500*s, Stuck, "", checkpoints)
@@ -89,7 +89,7 @@ func TestJudge(t *testing.T) {
 		f.Positions = append(f.Positions, *moving)
 	})
 
-	f(0, 0, Unknown, "because broker 2", func(_ *Facts, p *Position) { p.Log, p.Unanswered = nil, "broker 2" })
+	f(0, 0, Unknown, "because broker 2", func(_ *Facts, p *Position) { p.Log, p.LogError = nil, "broker 2" })
 	f(0, 0, Unknown, "not known yet", func(_ *Facts, p *Position) { p.Log.Unexamined = true })
 	f(50*s, 50*s, Unknown, "just ended", func(_ *Facts, p *Position) { p.Log.Released = true })
 	f(50*s, 50*s, Unknown, "just started", func(f *Facts, p *Position) { f.Events = []Event{{At: now, Client: *p.Owner}} })
@@ -103,7 +103,7 @@ func TestJudge(t *testing.T) {
 	f(0, 0, Unknown, "beyond the end", func(_ *Facts, p *Position) { p.Offset = 101 })
 	f(0, 0, Unknown, "10 to 14 of t-0 are only in tiered storage", empty, func(_ *Facts, p *Position) { p.Log.Doubtful = 5 })
 	f(20*s, time.Hour, Unknown, "how long", func(_ *Facts, p *Position) { p.Log.AtLeast = true })
-	f(90*s, s, Unknown, "moved back", func(_ *Facts, p *Position) { p.Progress.Rewound = true })
+	f(90*s, s, Unknown, "moved back", func(_ *Facts, p *Position) { p.Progress.MovedBack = true })
 	f(20*s, s, Slow, "the trend isn't known yet")
 	f(90*s, s, Slow, "at least 1m30s", func(_ *Facts, p *Position) { p.Log.AtLeast = true })
 	f(s, s, NoMembers, "its commit expires in 1h0m", empty, func(_ *Facts, p *Position) { p.CommitExpires = new(time.Hour) })
@@ -119,7 +119,7 @@ func TestJudge(t *testing.T) {
 	f(0, 0, None, "Nothing", uncommitted(100))
 	f(50*s, 50*s, Stuck, "max.poll.records", uncommitted(0))
 	f(50*s, 50*s, Stuck, "share.record.lock.duration.ms", func(f *Facts, _ *Position) { f.Type = "share" })
-	f(50*s, 50*s, Stuck, "log of the partition's consumer", empty, outsider, func(_ *Facts, p *Position) { p.Fetches, p.OtherOutsider = true, true })
+	f(50*s, 50*s, Stuck, "log of the partition's consumer", empty, outsider, func(_ *Facts, p *Position) { p.RecentlyFetched, p.MayBeOtherNonMember = true, true })
 	noCommits := func(f *Facts, _ *Position) { f.Positions = nil }
 	f(0, 0, Unknown, "no commits and no members", empty, noCommits)
 	f(0, 0, Rebalancing, "3 times", empty, noCommits, cycles(300*s, true))

@@ -23,9 +23,13 @@ const (
 
 // Loss has the offsets of a partition that were deleted before a group had committed them.
 type Loss struct {
-	Offsets   int64        // in all
-	From, End kafka.Offset // the latest range
-	At        time.Time    // when that was noticed
+	// Total counts the offsets of all ranges. 0 means that there is no loss.
+	Total int64
+	// Start and End are the latest range, which the report names.
+	Start kafka.Offset
+	End   kafka.Offset
+	// At is when that range was noticed.
+	At time.Time
 }
 
 // Losses remembers them for the groups of one broker. The zero value is ready for use.
@@ -43,9 +47,15 @@ type lossKey struct {
 
 type lossEntry struct {
 	Loss
-	suspected    Loss // At is zero if there is none
-	seen, warned time.Time
-	doubted      bool // the log has a line about offsets of unknown kind
+	// suspected is a range that a running consumer may have read. It becomes a Loss if that is
+	// disproved. Its At is zero if there is none.
+	suspected Loss
+	// seen is when the commit was last below the log start. Expire counts from it.
+	seen time.Time
+	// warned is the time of the last warning. The next one waits for warningPause.
+	warned time.Time
+	// doubted means that the broker has logged offsets of unknown kind, which it does only once.
+	doubted bool
 }
 
 // Review sets p.Loss. warn is set if that is news for the log; with an empty Loss, the news is that
@@ -66,32 +76,32 @@ func (l *Losses) Review(now time.Time, f *Facts, p *Position, topic kafka.TopicI
 	if passed {
 		e.seen = now
 		if s.At.IsZero() && p.Log.Start > e.End {
-			*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
+			*s = Loss{Start: p.Offset, End: p.Log.Start, At: now}
 		}
 	}
 	// A share group's reader is never refused: its start offset just follows the log's.
 	mayHaveRead := f.Type != "share" && f.hasConsumer(now, p)
 	switch {
 	case s.At.IsZero():
-	case f.refusedEnd(now, p) > s.From && mayHaveRead:
-		e.confirm(now, s.From, max(s.End, min(p.Offset, p.Log.Start)))
+	case f.refusedEnd(now, p) > s.Start && mayHaveRead:
+		e.confirm(now, s.Start, max(s.End, min(p.Offset, p.Log.Start)))
 	case p.Offset >= s.End && passed:
-		*s = Loss{From: p.Offset, End: p.Log.Start, At: now}
+		*s = Loss{Start: p.Offset, End: p.Log.Start, At: now}
 	case !passed:
 		*s = Loss{}
-	case !mayHaveRead || max(now.Sub(s.At), min(p.age(), p.Progress.Standing)) >= f.Commits.patience():
+	case !mayHaveRead || max(now.Sub(s.At), min(p.age(), p.Progress.UnchangedFor)) >= f.CommitTimes.patience():
 		e.confirm(now, p.Offset, p.Log.Start)
 	}
-	warn = e.Offsets > p.Loss.Offsets && now.Sub(e.warned) >= warningPause
+	warn = e.Total > p.Loss.Total && now.Sub(e.warned) >= warningPause
 	if warn {
 		e.warned = now
 	}
-	if doubt && e.Offsets == 0 {
+	if doubt && e.Total == 0 {
 		warn, e.doubted, e.seen = !e.doubted, true, now
 	}
 	p.Loss = e.Loss
 	switch {
-	case e.Offsets == 0 && s.At.IsZero() && !e.doubted:
+	case e.Total == 0 && s.At.IsZero() && !e.doubted:
 		delete(l.entries, key)
 	case l.entries == nil:
 		l.entries = map[lossKey]lossEntry{key: e}
@@ -124,7 +134,7 @@ func (p *Position) mayLackRecords() bool {
 }
 
 func (e *lossEntry) confirm(now time.Time, from, end kafka.Offset) {
-	e.Loss = Loss{e.Offsets + max(end-max(from, e.End), 0), from, end, now}
+	e.Loss = Loss{e.Total + max(end-max(from, e.End), 0), from, end, now}
 	e.suspected = Loss{}
 }
 

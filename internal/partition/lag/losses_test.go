@@ -14,7 +14,7 @@ func TestLosses(t *testing.T) {
 		t.Helper()
 		p.Offset, p.Log.Start, p.Log.Deleted = commit, start, commit < start
 		l.Expire(now.Add(after))
-		if w, a := l.Review(now.Add(after), in, p, kafka.TopicID{}); p.Loss.Offsets != missed || w != warn || a != again {
+		if w, a := l.Review(now.Add(after), in, p, kafka.TopicID{}); p.Loss.Total != missed || w != warn || a != again {
 			t.Errorf("%+v, warn %v, again %v", p.Loss, w, a)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 // Query is a client's question to a coordinator.
 type Query struct {
-	Groups     []string `json:"groups,omitempty"` // all if empty
-	Partitions bool     `json:"partitions,omitempty"`
+	Groups         []string `json:"groups,omitempty"`     // all if empty
+	WithPartitions bool     `json:"partitions,omitempty"` // fill Topic.Partitions
 }
 
 // Report is the answer of one broker, or of all. Its JSON is the output of highwater lag --json.
@@ -51,13 +51,13 @@ const (
 // Group is the verdict on a group. Its name and its explanation contain users' text.
 type Group struct {
 	Name    string `json:"group"`
-	Type    string `json:"type"`
+	Type    string `json:"type"` // as in Facts
 	State   string `json:"state"`
 	Members int    `json:"members"`
 	Amount
-	Trend       Trend   `json:"trend"`
-	Cause       Cause   `json:"cause"`
-	Explanation string  `json:"explanation"`
+	Trend       Trend   `json:"trend"`          // of Records, in the partitions that are late
+	Cause       Cause   `json:"cause"`          // usually the gravest of its partitions
+	Explanation string  `json:"explanation"`    // one sentence with the evidence and the remedy
 	Loss        string  `json:"loss,omitempty"` // a sentence, if records were or may have been missed
 	Topics      []Topic `json:"topics,omitempty"`
 }
@@ -66,26 +66,27 @@ type Group struct {
 type Topic struct {
 	Name string `json:"topic"`
 	Amount
-	Partitions []Partition `json:"partitions,omitempty"`
+	Partitions []Partition `json:"partitions,omitempty"` // only with Query.WithPartitions
 }
 
 // Partition is a group's lag in one partition.
 type Partition struct {
-	Partition int32        `json:"partition"`
-	Offset    kafka.Offset `json:"offset"` // -1 without a commit
-	End       kafka.Offset `json:"end"`    // -1 if unknown
+	Partition     int32        `json:"partition"`
+	Offset        kafka.Offset `json:"offset"` // the commit, or -1 without one
+	HighWatermark kafka.Offset `json:"end"`    // -1 if unknown
 	Amount
 	Cause  Cause   `json:"cause"`
-	Reader *Client `json:"reader,omitempty"`
+	Reader *Client `json:"reader,omitempty"` // nil if it has none, or that isn't known
 }
 
 // Amount is the size of a lag.
 type Amount struct {
 	// Records counts the offsets that remain, or is 0 if none of them is a record for consumers.
 	Records int64 `json:"records"`
-	// Seconds is how long the oldest unread record has waited. With AtLeast, it may be longer.
+	// Seconds is how long the oldest unread record has waited. A sum has the longest.
 	Seconds int64 `json:"seconds"`
-	AtLeast bool  `json:"atLeast,omitempty"`
+	// AtLeast means that Seconds is only a lower bound, as after a leader's restart.
+	AtLeast bool `json:"atLeast,omitempty"`
 	// Partial is set if something is not known, so that Records and ExpiresIn leave it out.
 	Partial bool `json:"partial,omitempty"`
 	// ExpiresIn is the number of seconds until retention may delete an unread record, or nil.

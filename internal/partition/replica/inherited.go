@@ -55,7 +55,7 @@ func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metad
 	if !from.Restoring || p.Recovery != metadata.Recovering {
 		return
 	}
-	if s := r.set.pairing.Load(); s.Role == pair.Standby || s.Cutting() { // the source ends them, or the promotion
+	if s := r.set.pairing.Load(); s.Role == pair.Standby || s.CutPending() { // the source ends them, or the promotion
 		return
 	}
 	source, planned := from.Awaits(r.set.opts.ID, r.partition.Partition, p)

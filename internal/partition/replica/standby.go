@@ -63,7 +63,7 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 	switch {
 	case next.Role == pair.Standby, next.Role == pair.Restoring:
 		next.mode = copying
-	case next.Role == pair.Promoting && !next.Cutting():
+	case next.Role == pair.Promoting && !next.CutPending():
 		next.mode = promoting
 	case !next.Role.Serves(), s.opts.Withheld != nil && s.opts.Withheld(&next.State):
 		next.mode = closed
@@ -112,9 +112,9 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 	if ro.mode == open || ro.mode == promoting {
 		r.appendRestLocked(now, p, ro.epoch)
 		err = log.AssignEpoch(ro.epoch, log.EndOffset())
-		if p.Promotion.Epoch > 0 {
-			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.Epoch - 1)
-			ro.inherited, promoted = p.Promotion.Producer, &ro
+		if p.Promotion.FirstLeaderEpoch > 0 {
+			_, ro.fork = log.EndOffsetForEpoch(p.Promotion.FirstLeaderEpoch - 1)
+			ro.inherited, promoted = p.Promotion.FirstProducerID, &ro
 		}
 	}
 	if err == nil && (ro.mode == open || ro.mode == promoting) {

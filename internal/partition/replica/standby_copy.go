@@ -30,7 +30,7 @@ type Standing struct {
 	Position       // during a promotion, without the markers
 	Aborted  int64 // these markers
 	// These are as in standby.Report.
-	Settled, Level, BelowMinISR, Whole, Resigned bool
+	FullyCommitted, ISRCaughtUp, BelowMinISR, FullISR, Resigned bool
 }
 
 // Standings describes the logs that this broker leads, and returns the version of the pair's state
@@ -58,12 +58,12 @@ func (c Copy) standing() (Standing, bool) {
 	if ro.mode == promoting {
 		s.Position, s.Aborted = c.at(ro.fork), end-ro.fork
 	}
-	s.Whole = len(l.ISR()) == len(l.Partition().Replicas)
+	s.FullISR = len(l.ISR()) == len(l.Partition().Replicas)
 	s.BelowMinISR = l.UnderMinISR()
-	s.Level = !slices.ContainsFunc(l.Followers(), func(f replication.Progress) bool {
+	s.ISRCaughtUp = !slices.ContainsFunc(l.Followers(), func(f replication.Progress) bool {
 		return f.EndOffset != end && slices.Contains(l.MaximalISR(), f.ID)
 	})
-	s.Settled = s.Level && l.HighWatermark() == end && !s.BelowMinISR
+	s.FullyCommitted = s.ISRCaughtUp && l.HighWatermark() == end && !s.BelowMinISR
 	return s, true
 }
 
@@ -89,8 +89,8 @@ func (c Copy) Next() (p Position, ok bool) {
 // WillTruncate reports whether a pending rewind removes an offset.
 func (c Copy) WillTruncate(offset kafka.Offset) bool {
 	f, pending := c.set.pairing.Load().rewinds[c.key()]
-	empties := f.Exceeded && c.Log().Compacted()
-	return pending && (offset >= f.End || empties)
+	empties := f.HadLongerLog && c.Log().Compacted()
+	return pending && (offset >= f.EndOffset || empties)
 }
 
 func (c Copy) copiesAt(p Position) bool { return c.leadsAt(p, copying) }
@@ -239,7 +239,7 @@ func (c Copy) StartAt(now time.Time, p Position, start kafka.Offset) error {
 // Doubted reports whether the log at p may have forked from the source's at an unknown offset.
 func (c Copy) Doubted(p Position) bool {
 	s := c.set.pairing.Load()
-	return s.mode == copying && s.Doubted > s.Complete && p.Offset > p.LogStart && !c.copied(c.Log(), p.Offset-1)
+	return s.mode == copying && s.MayHaveDivergedAt > s.CaughtUpAt && p.Offset > p.LogStart && !c.copied(c.Log(), p.Offset-1)
 }
 
 // reset resigns before it changes the log, because what a leader knows of its followers only holds
@@ -279,12 +279,12 @@ func (r *Replica) truncateOrDiscard(log *storage.Log, to kafka.Offset, now time.
 func (r *Replica) discards(log *storage.Log, to kafka.Offset) bool {
 	p, end := r.set.pairing.Load(), log.EndOffset()
 	f, pending := p.rewinds[r.key()]
-	if pending && to > (Copy{r}).Shared(Position{Offset: end}, replication.EpochEnd{Epoch: f.LastEpoch, End: f.End}) {
+	if pending && to > (Copy{r}).Shared(Position{Offset: end}, replication.EpochEnd{Epoch: f.LastEpoch, End: f.EndOffset}) {
 		return false // its leader has yet to save the records from the fork on
 	}
-	cleaned := (p.mode == copying || p.Epoch > 0) && to < seenByCleaners(log, p.mode)
+	cleaned := (p.mode == copying || p.FirstLeaderEpoch > 0) && to < seenByCleaners(log, p.mode)
 	dropsOwnRecords := to < end && !r.copied(log, to)
-	forked := p.mode == copying && log.Compacted() && (f.Exceeded || dropsOwnRecords)
+	forked := p.mode == copying && log.Compacted() && (f.HadLongerLog || dropsOwnRecords)
 	return cleaned || forked
 }
 
@@ -313,5 +313,5 @@ func (c Copy) firstToSave(p Position, to kafka.Offset) kafka.Offset {
 func (r *Replica) copied(log *storage.Log, offset kafka.Offset) bool {
 	p := r.set.pairing.Load()
 	epoch, _ := log.EpochAt(offset)
-	return p.mode == copying && epoch >= p.Epoch
+	return p.mode == copying && epoch >= p.FirstLeaderEpoch
 }

@@ -33,8 +33,8 @@ func TestLateTruncationBelowCleaned(t *testing.T) {
 		}
 	}
 	f(pair.State{}, 15, 10)
-	f(pair.State{Epoch: 100}, 10, 10)
-	f(pair.State{Epoch: 100}, 15, 0)
+	f(pair.State{FirstLeaderEpoch: 100}, 10, 10)
+	f(pair.State{FirstLeaderEpoch: 100}, 15, 0)
 }
 
 // A replica that has copied another one's compaction has no cleaned offset.
@@ -54,8 +54,8 @@ func TestForkedLogWithoutCleanedOffset(t *testing.T) {
 		}
 	}
 	f(pair.State{}, true, 10)
-	f(pair.State{Epoch: 100}, false, 10)
-	f(pair.State{Epoch: 100}, true, 0)
+	f(pair.State{FirstLeaderEpoch: 100}, false, 10)
+	f(pair.State{FirstLeaderEpoch: 100}, true, 0)
 }
 
 // The border of a log can lie above records that no cleaner has seen: a cut drops records from the
@@ -69,7 +69,7 @@ func TestTruncationBelowBorder(t *testing.T) {
 		m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
 		m.set.pairing.Store(&pairing{mode: in})
 		if in != copying {
-			m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100}, mode: in})
+			m.set.pairing.Store(&pairing{State: pair.State{FirstLeaderEpoch: 100}, mode: in})
 		}
 		r := m.replica(0)
 		at, _ := r.Position()
@@ -103,7 +103,7 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 		m.config.Log.Compact = true
 		m.set.Configure(t0, m.set.Image(), "t")
 		m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
-		m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100, Doubted: 1}, mode: copying})
+		m.set.pairing.Store(&pairing{State: pair.State{FirstLeaderEpoch: 100, MayHaveDivergedAt: 1}, mode: copying})
 		r, full := m.replica(0), true
 		r.highWatermark.Store(highWatermark)
 		m.fsys.SetFault(func(op vfs.Op) error {
@@ -139,7 +139,7 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 func TestRewindSavesWhatItEmpties(t *testing.T) {
 	m := newMover(t)
 	m.must(errors.Join(m.open(), m.writes(20)))
-	m.set.pairing.Store(&pairing{State: pair.State{Epoch: 100, Doubted: 1}, mode: copying})
+	m.set.pairing.Store(&pairing{State: pair.State{FirstLeaderEpoch: 100, MayHaveDivergedAt: 1}, mode: copying})
 	c := Copy{m.replica(0)}
 	ro := *c.role.Load()
 	ro.mode = copying

@@ -27,7 +27,7 @@ const rewriteBytes = 1 << 20
 // cutFiles returns the log's files for the cut that is being made, if there is one.
 func (r *Replica) cutFiles() (_ storage.CutFiles, cutting bool) {
 	p := r.set.pairing.Load()
-	return storage.CutFiles{Log: r.Log(), Epoch: p.Promotion.Epoch}, p.Cutting()
+	return storage.CutFiles{Log: r.Log(), Epoch: p.Promotion.FirstLeaderEpoch}, p.CutPending()
 }
 
 // Cut makes the log at p obey the promotion's cut. If it has to change the log, the replica
@@ -131,7 +131,7 @@ func (r *Replica) appendRestLocked(now time.Time, p *pairing, epoch kafka.Leader
 		return
 	}
 	// Each leader has another free epoch, because their logs may differ.
-	log, freeEpoch := r.Log(), min(epoch-pair.FreeEpochs, p.Promotion.Epoch-1)
+	log, freeEpoch := r.Log(), min(epoch-pair.FreeEpochs, p.Promotion.FirstLeaderEpoch-1)
 	if latest, _ := log.LatestEpoch(); latest > freeEpoch {
 		return
 	}

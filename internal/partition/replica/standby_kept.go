@@ -21,10 +21,10 @@ import (
 // DeletedBelow returns up to which offset a deletion applies to a log. Records that have replaced
 // the deleted ones have a later epoch.
 func DeletedBelow(log *storage.Log, d pair.Deletion) kafka.Offset {
-	if _, end := log.EndOffsetForEpoch(d.Epoch); end != kafka.NoOffset {
-		return min(d.Start, end)
+	if _, end := log.EndOffsetForEpoch(d.LastEpoch); end != kafka.NoOffset {
+		return min(d.LogStartOffset, end)
 	}
-	return min(d.Start, log.EndOffset())
+	return min(d.LogStartOffset, log.EndOffset())
 }
 
 // applyDeletionsLocked deletes the records that the former primary had deleted before the cut. Each
@@ -32,7 +32,7 @@ func DeletedBelow(log *storage.Log, d pair.Deletion) kafka.Offset {
 func (r *Replica) applyDeletionsLocked(p *pairing) error {
 	log := r.Log()
 	for _, d := range p.deletions[r.key()] {
-		if d.Heard != 0 { // undecided, in a promotion that 0.5.0 has stored
+		if d.ObservedAt != 0 { // undecided, in a promotion that 0.5.0 has stored
 			continue
 		}
 		if _, err := log.AdvanceStartOffset(min(DeletedBelow(log, d), log.HighWatermark())); err != nil {

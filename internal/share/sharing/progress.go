@@ -9,7 +9,7 @@ import (
 
 // progress follows the start offset of a share partition.
 type progress struct {
-	pace  lag.Pace
+	pace  lag.ProgressTracker
 	start kafka.Offset
 	known bool
 }

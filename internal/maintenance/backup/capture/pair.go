@@ -34,8 +34,8 @@ func (r *runner) chooseStore(clusters []string) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case state.Role == pair.Primary && slices.Contains(clusters, state.Peer):
-		return state.Peer, nil
+	case state.Role == pair.Primary && slices.Contains(clusters, state.PeerClusterID):
+		return state.PeerClusterID, nil
 	case state.Role == pair.Primary && len(clusters) == 1: // the first cluster may have left the pair
 		return clusters[0], nil
 	}
@@ -51,11 +51,11 @@ func (r *runner) followSwitch(v *view) error {
 	if err != nil {
 		return err
 	}
-	if !succeeds(state, r.lastCluster, r.terms[state.Pair.String()]) {
+	if !succeeds(state, r.lastCluster, r.terms[state.PairID.String()]) {
 		return fmt.Errorf("the brokers now belong to cluster %s, which has not taken over from %s as its standby: %w", v.cluster, r.lastCluster, errOtherCluster)
 	}
 	r.o.Log.Info("the other cluster of the pair has taken over; going on with it", "cluster", v.cluster, "term", state.Term)
-	r.terms[state.Pair.String()], r.lastOffset, r.lastCluster = state.Term, 0, v.cluster
+	r.terms[state.PairID.String()], r.lastOffset, r.lastCluster = state.Term, 0, v.cluster
 	for _, p := range r.partitions {
 		p.forgetProofs()
 	}
@@ -66,13 +66,13 @@ func (r *runner) followSwitch(v *view) error {
 // source that doesn't tell it is backed up all the same.
 func (r *runner) noteTerm() {
 	if state, err := r.pairState(&r.view); err == nil && state.Role == pair.Primary {
-		r.terms[state.Pair.String()] = max(r.terms[state.Pair.String()], state.Term)
+		r.terms[state.PairID.String()] = max(r.terms[state.PairID.String()], state.Term)
 	}
 }
 
 // succeeds refuses an old primary that doesn't know of its replacement, by its term.
 func succeeds(s pair.State, predecessor string, term int64) bool {
-	return s.Role == pair.Primary && s.Peer == predecessor && s.Term > term
+	return s.Role == pair.Primary && s.PeerClusterID == predecessor && s.Term > term
 }
 
 // pairState returns the zero state for a cluster that can't be in a pair.
@@ -83,7 +83,7 @@ func (s *source) pairState(v *view) (pair.State, error) {
 		return pair.State{}, nil
 	case errors.Is(err, describe.ErrDenied):
 		return pair.State{}, fmt.Errorf("the store has the backup of another cluster than %s: %w, or give the login Describe on the cluster if a standby has taken over", v.cluster, errOtherCluster)
-	case err != nil || a.Cluster != v.cluster:
+	case err != nil || a.ClusterID != v.cluster:
 		return pair.State{}, fmt.Errorf("ask cluster %s whether it is a promoted standby: %w", v.cluster, cmp.Or(err, errors.New("another cluster has answered")))
 	}
 	return a.State, nil

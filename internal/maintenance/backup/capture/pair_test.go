@@ -31,7 +31,7 @@ func (n *pairNetwork) Request(address string, req kmsg.Request, timeout time.Dur
 		resp.ClusterID = &cluster
 	case *kmsg.DescribeClusterResponse:
 		resp.UnknownTags = kmsg.Tags{}
-		extension.StandbyQuery.SetJSON(&resp.UnknownTags, standby.Answer{Cluster: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{Pair: kafka.UUID{byte(n.pairing.Load())}, Peer: peer}}})
+		extension.StandbyQuery.SetJSON(&resp.UnknownTags, standby.Answer{ClusterID: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{PairID: kafka.UUID{byte(n.pairing.Load())}, PeerClusterID: peer}}})
 	}
 	return resp, err
 }

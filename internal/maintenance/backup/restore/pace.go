@@ -50,7 +50,7 @@ func (r *Restore) keepPace(ctx context.Context, bytes int64) error {
 func (r *Restore) awaitFollowers(ctx context.Context) error {
 	rt := r.target.o.Runtime
 	for began := rt.Now(); ctx.Err() == nil; {
-		answers, errs := r.target.askAll(standby.RestoreLag, r.order.Point.Point)
+		answers, errs := r.target.askAll(standby.RestoreLag, r.order.Point.PointID)
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}

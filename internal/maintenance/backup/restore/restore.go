@@ -59,9 +59,9 @@ type log struct {
 // New prepares a restore. It sends nothing.
 func New(t *Target, p *backup.Point, choices Choices) (*Restore, error) {
 	r := &Restore{target: t, choices: choices, byID: map[kafka.TopicIDPartition]*log{}, order: standby.RestoreOrder{
-		Point:   pair.Restore{Point: p.ID, Cluster: p.Cluster},
-		Version: t.State.Version, Catalog: p.Catalog,
-		WasOpen: p.Access == backup.AccessOpen, AllowWiderAccess: choices.AllowWiderAccess, Factor: choices.ReplicationFactor,
+		Point:        pair.Restore{PointID: p.ID, SourceClusterID: p.Cluster},
+		StateVersion: t.State.Version, Catalog: p.Catalog,
+		HadNoAuthorizer: p.Access == backup.AccessOpen, AllowWiderAccess: choices.AllowWiderAccess, ReplicationFactor: choices.ReplicationFactor,
 	}}
 	r.buffers = make([][]byte, cmp.Or(choices.Parallelism, parallelRequests))
 	c := &r.order.Catalog
@@ -95,7 +95,7 @@ func idOf(l *backup.Log) kafka.TopicIDPartition {
 }
 
 func (r *Restore) addLog(of *backup.Log) {
-	l := &log{name: of.Name(), goal: standby.Extent{TopicIDPartition: idOf(of), Start: of.Start, End: of.RestoredEnd()}}
+	l := &log{name: of.Name(), goal: standby.Extent{TopicIDPartition: idOf(of), LogStartOffset: of.Start, EndOffset: of.RestoredEnd()}}
 	r.logs, r.byID[idOf(of)] = append(r.logs, l), l
 }
 
@@ -145,15 +145,15 @@ func (r *Restore) Run(ctx context.Context, read Read) error {
 func (r *Restore) Percent() int {
 	var has, all float64
 	for _, l := range r.logs {
-		has += float64(l.has.End - l.goal.Start)
-		all += float64(l.goal.End - l.goal.Start)
+		has += float64(l.has.EndOffset - l.goal.LogStartOffset)
+		all += float64(l.goal.EndOffset - l.goal.LogStartOffset)
 	}
 	return int(100 * has / max(all, 1))
 }
 
 func (r *Restore) finished() bool {
 	s := &r.target.State
-	return s.Restore.Point == r.order.Point.Point && s.Restore.Finished != 0 && s.Version != r.order.Version
+	return s.Restore.PointID == r.order.Point.PointID && s.Restore.FinishedAt != 0 && s.Version != r.order.StateVersion
 }
 
 // checkAllServe returns an error while a broker hasn't applied the end of the restore.
@@ -186,7 +186,7 @@ func (r *Restore) sendOrder(verb string) (*standby.Answer, error) {
 	order.Verb = verb
 	if verb == standby.FinishRestore {
 		for _, l := range r.logs {
-			order.Goals = append(order.Goals, l.goal)
+			order.WantedOffsets = append(order.WantedOffsets, l.goal)
 		}
 	}
 	a, err := r.target.ask(r.target.address, standby.RestoreStep, standby.RestoreQuery{Order: &order}, stepTimeout)

@@ -73,8 +73,8 @@ func (t *Target) refresh() error {
 		}
 		a, err := t.ask(address, standby.RestoreState, standby.RestoreQuery{}, queryTimeout)
 		if err == nil {
-			t.Cluster, t.State, t.Brokers, t.address = a.Cluster, a.State, a.Brokers, address
-			t.Empty, t.Holds = a.Restore.Empty, a.Restore.Holds
+			t.Cluster, t.State, t.Brokers, t.address = a.ClusterID, a.State, a.Brokers, address
+			t.Empty, t.Holds = a.Restore.Empty, a.Restore.HoldsDeletions
 			return nil
 		}
 		if !isFinal(failure) {
@@ -85,7 +85,7 @@ func (t *Target) refresh() error {
 }
 
 func (t *Target) ask(address string, kind standby.Kind, q standby.RestoreQuery, timeout time.Duration) (*standby.Answer, error) {
-	q.Target = t.Cluster
+	q.TargetClusterID = t.Cluster
 	a, err := standby.RestoreAnswerOf(t.o.Network.Request(address, standby.Query{Kind: kind, Restore: q}.Request(), timeout))
 	if err != nil {
 		return nil, fmt.Errorf("the broker at %s: %w", address, err)
@@ -98,7 +98,7 @@ func (t *Target) askAll(kind standby.Kind, point string) ([]*standby.Answer, []e
 	n := len(t.Brokers)
 	answers, errs := make([]*standby.Answer, n), make([]error, n)
 	backup.Each(t.o.Runtime, n, n, func(i int) {
-		answers[i], errs[i] = t.ask(t.Brokers[i].Address, kind, standby.RestoreQuery{Point: point}, queryTimeout)
+		answers[i], errs[i] = t.ask(t.Brokers[i].Address, kind, standby.RestoreQuery{PointID: point}, queryTimeout)
 	})
 	return answers, errs
 }

@@ -29,21 +29,21 @@ func (r *Restore) transfer(ctx context.Context, read Read) error {
 		return err
 	}
 	r.noteProgress()
-	if misplaced := r.logsWith(func(l *log) bool { return !l.goal.Admits(l.has.Start, l.has.End) }); misplaced != nil {
+	if misplaced := r.logsWith(func(l *log) bool { return !l.goal.Admits(l.has.LogStartOffset, l.has.EndOffset) }); misplaced != nil {
 		return cmp.Or(r.setStarts(misplaced), errors.New("the logs are getting their start offsets"))
 	}
 	if err := r.sendBatches(ctx, read); err != nil {
 		return err
 	}
 	// A first batch that begins before the log start offset has lowered it.
-	return r.setStarts(r.logsWith(func(l *log) bool { return l.goal.Start > 0 }))
+	return r.setStarts(r.logsWith(func(l *log) bool { return l.goal.LogStartOffset > 0 }))
 }
 
 // noteProgress goes by the logs, because a request that has timed out may have done its work.
 func (r *Restore) noteProgress() {
 	var ends kafka.Offset
 	for _, l := range r.logs {
-		ends += l.has.End
+		ends += l.has.EndOffset
 	}
 	if ends != r.sumOfEnds {
 		r.sumOfEnds = ends
@@ -66,13 +66,13 @@ func (r *Restore) findLeaders() error {
 	for _, l := range r.logs {
 		l.leader = ""
 	}
-	answers, errs := r.target.askAll(standby.RestoreEnds, r.order.Point.Point)
+	answers, errs := r.target.askAll(standby.RestoreEnds, r.order.Point.PointID)
 	for i, a := range answers {
 		if a == nil {
 			continue
 		}
 		for _, has := range a.Restore.Replicas {
-			if l := r.byID[has.TopicIDPartition]; l != nil && (l.leader == "" || has.Epoch > l.has.Epoch) {
+			if l := r.byID[has.TopicIDPartition]; l != nil && (l.leader == "" || has.LeaderEpoch > l.has.LeaderEpoch) {
 				l.has, l.leader = has, r.target.Brokers[i].Address
 			}
 		}
@@ -86,13 +86,13 @@ func (r *Restore) findLeaders() error {
 func (r *Restore) setStarts(logs []*log) error {
 	var parts []part
 	for _, l := range logs {
-		parts = append(parts, part{log: l, end: l.has.End})
+		parts = append(parts, part{log: l, end: l.has.EndOffset})
 	}
 	return r.send(parts)
 }
 
 func (r *Restore) sendBatches(ctx context.Context, read Read) error {
-	unfinished := func(l *log) bool { return l.has.End != l.goal.End }
+	unfinished := func(l *log) bool { return l.has.EndOffset != l.goal.EndOffset }
 	if !slices.ContainsFunc(r.logs, unfinished) {
 		return nil
 	}
@@ -104,7 +104,7 @@ func (r *Restore) sendBatches(ctx context.Context, read Read) error {
 	}
 	from := map[kafka.TopicIDPartition]kafka.Offset{} // a copy, because read works ahead
 	for _, l := range r.logs {
-		from[l.goal.TopicIDPartition] = l.has.End
+		from[l.goal.TopicIDPartition] = l.has.EndOffset
 	}
 	var unsent error
 	err := read(ctx, func(l *backup.Log) kafka.Offset { return from[idOf(l)] }, func(chunks []archive.Chunk) error {
@@ -115,7 +115,7 @@ func (r *Restore) sendBatches(ctx context.Context, read Read) error {
 		return err
 	}
 	if logs := r.logsWith(unfinished); err == nil && logs != nil {
-		err = fmt.Errorf("the batches of %v end at offset %d, not at %d", logs[0].name, logs[0].has.End, logs[0].goal.End)
+		err = fmt.Errorf("the batches of %v end at offset %d, not at %d", logs[0].name, logs[0].has.EndOffset, logs[0].goal.EndOffset)
 	}
 	if err != nil {
 		return final{fmt.Errorf("read the point: %w", err)}
@@ -154,13 +154,13 @@ func (r *Restore) sendChunks(ctx context.Context, chunks []archive.Chunk) error 
 
 // missingPart leaves out the batches that the leader has.
 func (l *log) missingPart(batches []byte) (part, error) {
-	p := part{l, batches, l.has.End}
+	p := part{l, batches, l.has.EndOffset}
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)
 		if b == nil || err != nil {
 			return p, final{fmt.Errorf("read the point: %v has a malformed batch after offset %d", l.name, p.end)}
 		}
-		if b.NextOffset() <= l.has.End {
+		if b.NextOffset() <= l.has.EndOffset {
 			p.batches = rest
 		}
 		p.end, batches = max(p.end, b.NextOffset()), rest
@@ -199,15 +199,15 @@ func (r *Restore) sendRequest(q *request, buffer *[]byte) error {
 	encoded := *buffer
 	for _, p := range q.parts {
 		a := standby.Append{Extent: p.goal, Batches: p.batches}
-		a.End = p.has.End
+		a.EndOffset = p.has.EndOffset
 		encoded = a.AppendTo(encoded)
 	}
-	query := standby.RestoreQuery{Point: r.order.Point.Point, Appends: encoded}
+	query := standby.RestoreQuery{PointID: r.order.Point.PointID, Appends: encoded}
 	if _, err := r.target.ask(q.parts[0].leader, standby.RestoreAppend, query, appendTimeout); err != nil {
 		return err
 	}
 	for _, p := range q.parts {
-		p.has.End = p.end
+		p.has.EndOffset = p.end
 	}
 	return nil
 }
