@@ -22,7 +22,7 @@ type Link struct {
 	partitions [2]kafka.TopicPartition // by Side
 	logs       [2]*Log
 	position   Position
-	syncs      history
+	syncs      partitionRuns
 	// accounted is the target offset up to which the ledger holds.
 	accounted kafka.Offset
 	// setBack means that the position or the syncs were too far ahead, which Behind can't see.
@@ -65,7 +65,7 @@ func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, t
 		return nil, err
 	}
 	if s, ok := p.SavedSync(); ok {
-		err = l.addSyncs(&history{s.TopicID, []run{s.run()}})
+		err = l.addSyncs(&partitionRuns{s.TopicID, []run{s.run()}})
 	}
 	return l, err
 }
@@ -150,7 +150,7 @@ func (l *Link) verifySyncs() error {
 }
 
 // addSyncs applies rule 1.
-func (l *Link) addSyncs(h *history) error {
+func (l *Link) addSyncs(h *partitionRuns) error {
 	source, ledger := l.logs[Upstream], &l.position.Copy
 	if differ(h.topic, source.ID) {
 		return nil

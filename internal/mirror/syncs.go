@@ -75,8 +75,9 @@ func (s Sync) run() run {
 
 func (r run) first(s Side) kafka.Offset { return r.last[s] - r.length + 1 }
 
-// history contains the known runs of one partition. They ascend on both sides without overlap.
-type history struct {
+// partitionRuns contains the known runs of one partition. They ascend on both sides without
+// overlap.
+type partitionRuns struct {
 	topic kafka.TopicID
 	runs  []run
 }
@@ -89,7 +90,7 @@ const (
 
 // Syncs contains the syncs of a flow. The zero value is ready to use.
 type Syncs struct {
-	partitions map[kafka.TopicPartition]*history
+	partitions map[kafka.TopicPartition]*partitionRuns
 }
 
 // Add adds the next sync of a source partition.
@@ -100,9 +101,9 @@ func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
 	h := s.partitions[tp]
 	if h == nil || differ(h.topic, sync.TopicID) {
 		if s.partitions == nil {
-			s.partitions = make(map[kafka.TopicPartition]*history)
+			s.partitions = make(map[kafka.TopicPartition]*partitionRuns)
 		}
-		h = new(history)
+		h = new(partitionRuns)
 		s.partitions[tp] = h
 	}
 	h.topic = sync.TopicID
@@ -112,16 +113,18 @@ func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
 	}
 }
 
-func (s *Syncs) of(tp kafka.TopicPartition) *history { return cmp.Or(s.partitions[tp], new(history)) }
+func (s *Syncs) of(tp kafka.TopicPartition) *partitionRuns {
+	return cmp.Or(s.partitions[tp], new(partitionRuns))
+}
 
 // add appends a run, and removes the records that it covers or contradicts.
-func (h *history) add(r run) {
+func (h *partitionRuns) add(r run) {
 	h.truncate(r.first(Upstream), r.first(Downstream))
 	h.runs = append(h.runs, r)
 }
 
 // truncate keeps only the records that lie before both offsets.
-func (h *history) truncate(upstream, downstream kafka.Offset) {
+func (h *partitionRuns) truncate(upstream, downstream kafka.Offset) {
 	for len(h.runs) > 0 {
 		old := &h.runs[len(h.runs)-1]
 		*old = old.before(upstream, downstream)
@@ -134,7 +137,7 @@ func (h *history) truncate(upstream, downstream kafka.Offset) {
 
 // thin drops runs as long as the hole that remains is at most one part in precision of its distance
 // from the newest run. The number of runs then grows only with the logarithm of the log's length.
-func (h *history) thin(precision int64) {
+func (h *partitionRuns) thin(precision int64) {
 	newest := len(h.runs) - 1
 	end, kept := h.runs[newest].last[Upstream], newest
 	for i := newest - 1; i >= 0; i-- {
@@ -150,7 +153,7 @@ func (h *history) thin(precision int64) {
 // translate returns the offset on the other side that corresponds to an offset on one side, or an
 // earlier one. known is the offset on its own side that corresponds to the result, so the records
 // from known to offset are read twice. ok is false if the offset is before all syncs.
-func (h *history) translate(from Side, offset kafka.Offset) (result, known kafka.Offset, ok bool) {
+func (h *partitionRuns) translate(from Side, offset kafka.Offset) (result, known kafka.Offset, ok bool) {
 	after := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].first(from) > offset })
 	if after == 0 {
 		return 0, 0, false
@@ -161,7 +164,7 @@ func (h *history) translate(from Side, offset kafka.Offset) (result, known kafka
 }
 
 // end returns the offset after the newest sync on one side, or -1.
-func (h *history) end(side Side) kafka.Offset {
+func (h *partitionRuns) end(side Side) kafka.Offset {
 	if len(h.runs) == 0 {
 		return -1
 	}
@@ -170,15 +173,15 @@ func (h *history) end(side Side) kafka.Offset {
 
 // past returns the offset on the other side that follows the last known record before an offset,
 // or 0.
-func (h *history) past(from Side, offset kafka.Offset) kafka.Offset {
+func (h *partitionRuns) past(from Side, offset kafka.Offset) kafka.Offset {
 	n := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].first(from) >= offset })
-	result, _, _ := (&history{runs: h.runs[:n]}).translate(from, offset)
+	result, _, _ := (&partitionRuns{runs: h.runs[:n]}).translate(from, offset)
 	return result
 }
 
 // next returns the offset on the other side of the first known record at or after an offset. ok is
 // false if there is none.
-func (h *history) next(from Side, offset kafka.Offset) (result kafka.Offset, ok bool) {
+func (h *partitionRuns) next(from Side, offset kafka.Offset) (result kafka.Offset, ok bool) {
 	n := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].last[from] >= offset })
 	if n == len(h.runs) {
 		return 0, false

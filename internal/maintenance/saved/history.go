@@ -11,10 +11,10 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// history is a part of what one log once had: a .diverged file, or neighboring segments that were
-// set aside together. A marker only ends a transaction of its own history, because other files may
-// have other records at the same offsets.
-type history struct {
+// logFragment is a part of what one log once had: a .diverged file, or neighboring segments that
+// were set aside together. A marker only ends a transaction of its own fragment, because other
+// files may have other records at the same offsets.
+type logFragment struct {
 	files      []*File
 	first, end kafka.Offset
 	firstEpoch kafka.LeaderEpoch
@@ -22,11 +22,11 @@ type history struct {
 	producers  map[kafka.ProducerID]*producer
 }
 
-// producer is what a history shows about one producer.
+// producer is what a fragment shows about one producer.
 type producer struct {
 	open        bool   // the last of uncommitted has no marker yet
 	uncommitted []span // ascending
-	// earlier is the outcome of a transaction that was open when the history began.
+	// earlier is the outcome of a transaction that was open when the fragment began.
 	earlier   outcome
 	hasMarker bool
 	newest    []batchID // it may have sent these again
@@ -50,12 +50,12 @@ func idOf(b record.Batch) batchID { return batchID{b.ProducerID(), b.BaseSequenc
 const maxInFlight = 5
 
 // historiesOf reads all files once.
-func historiesOf(files []*File) (all []*history, _ error) {
+func historiesOf(files []*File) (all []*logFragment, _ error) {
 	byPath := func(a, b *File) int { return cmp.Compare(a.Path, b.Path) }
 	for _, f := range slices.SortedFunc(slices.Values(files), byPath) {
-		i := slices.IndexFunc(all, func(h *history) bool { return h.goesOnIn(f) })
+		i := slices.IndexFunc(all, func(h *logFragment) bool { return h.goesOnIn(f) })
 		if i < 0 {
-			i, all = len(all), append(all, &history{first: math.MaxInt64, producers: map[kafka.ProducerID]*producer{}})
+			i, all = len(all), append(all, &logFragment{first: math.MaxInt64, producers: map[kafka.ProducerID]*producer{}})
 		}
 		if err := all[i].read(f); err != nil {
 			return nil, err
@@ -64,15 +64,15 @@ func historiesOf(files []*File) (all []*history, _ error) {
 	return all, nil
 }
 
-func (h *history) isOfCut() bool { return storage.IsCutFile(h.files[0].Path) }
+func (h *logFragment) isOfCut() bool { return storage.IsCutFile(h.files[0].Path) }
 
-func (h *history) goesOnIn(f *File) bool {
+func (h *logFragment) goesOnIn(f *File) bool {
 	_, ownSuffix := h.files[0].name()
 	first, suffix := f.name()
 	return f.isAside() && first == h.end && suffix == ownSuffix && filepath.Dir(f.Path) == filepath.Dir(h.files[0].Path)
 }
 
-func (h *history) read(f *File) error {
+func (h *logFragment) read(f *File) error {
 	h.files = append(h.files, f)
 	for r := f.reader(); ; {
 		b, err := r.read()
@@ -96,14 +96,14 @@ func (h *history) read(f *File) error {
 }
 
 // noteDamage leaves the open transactions undecided, because their markers may be in the damage.
-func (h *history) noteDamage() {
+func (h *logFragment) noteDamage() {
 	h.broken = true
 	for _, p := range h.producers {
 		p.open = false
 	}
 }
 
-func (h *history) note(b record.Batch) {
+func (h *logFragment) note(b record.Batch) {
 	p := h.producers[b.ProducerID()]
 	if p == nil {
 		p = new(producer)
@@ -151,7 +151,7 @@ func outcomeOfMarker(b record.Batch) outcome {
 	return undecided
 }
 
-func (h *history) outcomeOf(b fileBatch) outcome {
+func (h *logFragment) outcomeOf(b fileBatch) outcome {
 	p := h.producers[b.ProducerID()]
 	switch {
 	case b.doubtful, b.Transactional() && p == nil:
@@ -167,7 +167,7 @@ func (h *history) outcomeOf(b fileBatch) outcome {
 }
 
 // batches returns the batches of the files.
-func (h *history) batches() source {
+func (h *logFragment) batches() source {
 	r, rest := h.files[0].reader(), h.files[1:]
 	return func() (record.Batch, outcome, error) {
 		for {
@@ -183,9 +183,9 @@ func (h *history) batches() source {
 	}
 }
 
-// beginnings returns the log's batches of the transactions that go on in this history, and that the
-// log has aborted. No file may have them, because they lie before the fork.
-func (h *history) beginnings(log *Log) (source, error) {
+// beginnings returns the log's batches of the transactions that go on in this fragment, and that
+// the log has aborted. No file may have them, because they lie before the fork.
+func (h *logFragment) beginnings(log *Log) (source, error) {
 	firsts, err := log.abortedAcross(h.first)
 	next := h.first
 	for id, first := range firsts {
@@ -199,7 +199,7 @@ func (h *history) beginnings(log *Log) (source, error) {
 	return func() (record.Batch, outcome, error) {
 		for next < h.first {
 			b, err := c.seek(next)
-			// A later epoch shows that the log has forked before the history begins.
+			// A later epoch shows that the log has forked before the fragment begins.
 			if b.Batch == nil || b.BaseOffset() >= h.first || b.PartitionLeaderEpoch() > h.firstEpoch {
 				return nil, undecided, err
 			}

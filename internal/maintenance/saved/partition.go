@@ -14,7 +14,7 @@ import (
 // records and not batches: compaction thins batches, and a promotion changes their leader epochs.
 type Partition struct {
 	log       *Log
-	histories []*history
+	histories []*logFragment
 	retried   map[batchID]bool // the log has them, perhaps at other offsets
 	// lastCommit has the log's last commit marker of each producer in the files of a cut.
 	lastCommit map[kafka.ProducerID]kafka.Offset
@@ -37,8 +37,8 @@ func NewPartition(files []*File, log *Log) (_ *Partition, err error) {
 // retryBytes limits the search for retries, which reach a new leader early. It is a guess.
 const retryBytes = 32 << 20
 
-// findRetries finds the last batches of a history that their producers have sent again.
-func (p *Partition) findRetries(h *history) error {
+// findRetries finds the last batches of a fragment that their producers have sent again.
+func (p *Partition) findRetries(h *logFragment) error {
 	if len(h.producers) == 0 {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (p *Partition) findRetries(h *history) error {
 
 // findCommits finds the commits that a cut has left. The promotion may have appended some markers
 // after the end of its file.
-func (p *Partition) findCommits(h *history) error {
+func (p *Partition) findCommits(h *logFragment) error {
 	if !h.isOfCut() || !p.log.Compacted {
 		return nil
 	}

@@ -160,7 +160,7 @@ func (l *Loop) startCleaners() {
 	}
 	stop := make(chan struct{})
 	c.stop, c.state.DeadThreads = stop, 0
-	pace := newPace(o.MaxBytesPerSecond)
+	pace := newThrottler(o.MaxBytesPerSecond)
 	buffer := newSharedBuffer(o.DedupeBytes)
 	clear(c.last)
 	for id := range o.Threads {
@@ -183,7 +183,7 @@ func (l *Loop) stopCleaners() {
 var errStopping = errors.New("the cleaner is stopping")
 
 // cleanerThread is the goroutine of one cleaner thread.
-func (l *Loop) cleanerThread(id int, o CleanerOptions, p pace, buffer *sharedBuffer, stop <-chan struct{}) {
+func (l *Loop) cleanerThread(id int, o CleanerOptions, p throttler, buffer *sharedBuffer, stop <-chan struct{}) {
 	most, reserved := o.DedupeBytes/int64(o.Threads), int64(0)
 	var reserve func(int64)
 	if o.Shared && o.Threads > 1 {
@@ -401,28 +401,29 @@ func (l *Loop) CleanerState(now time.Time) CleanerState {
 	return s
 }
 
-// pace limits the total read and write rate of all cleaners.
-type pace struct{ limiter *rate.Limiter } // nil means no limit
+// throttler limits the total read and write rate of all cleaners.
+type throttler struct{ limiter *rate.Limiter } // nil means no limit
 
 const (
-	// paceInterval is the interval over which the rate is measured, as in Kafka's throttler. It is
-	// both the unused time that can be saved up, and the shortest delay.
-	paceInterval = 300 * time.Millisecond
+	// throttleInterval is the interval over which the rate is measured, as in Kafka's throttler. It
+	// is both the unused time that can be saved up, and the shortest delay.
+	throttleInterval = 300 * time.Millisecond
 	// longestDelay limits the delay for one operation if the rate is tiny.
 	longestDelay = time.Hour
 )
 
-// newPace takes bytes per second. 0 and the config's default, which is rate.Inf, mean no limit.
-func newPace(bytesPerSecond float64) pace {
+// newThrottler takes bytes per second. 0 and the config's default, which is rate.Inf, mean no
+// limit.
+func newThrottler(bytesPerSecond float64) throttler {
 	if limit := rate.Limit(bytesPerSecond); limit > 0 && limit < rate.Inf {
-		return pace{rate.NewLimiter(limit, int(min(math.Ceil(bytesPerSecond*paceInterval.Seconds()), math.MaxInt32)))}
+		return throttler{rate.NewLimiter(limit, int(min(math.Ceil(bytesPerSecond*throttleInterval.Seconds()), math.MaxInt32)))}
 	}
-	return pace{}
+	return throttler{}
 }
 
 // took records the number of bytes read or written, and returns the delay before the next
 // operation.
-func (p pace) took(bytes int, now time.Time) (delay time.Duration) {
+func (p throttler) took(bytes int, now time.Time) (delay time.Duration) {
 	if p.limiter == nil {
 		return 0
 	}
@@ -430,7 +431,7 @@ func (p pace) took(bytes int, now time.Time) (delay time.Duration) {
 	for burst := p.limiter.Burst(); bytes > 0 && delay < longestDelay; bytes -= burst {
 		delay = p.limiter.ReserveN(now, min(bytes, burst)).DelayFrom(now)
 	}
-	if delay < paceInterval {
+	if delay < throttleInterval {
 		return 0 // the debt stays, and adds to a later delay
 	}
 	return min(delay, longestDelay)

@@ -244,13 +244,13 @@ func TestCleanerStops(t *testing.T) {
 
 // TestPace reads as fast as allowed and then more slowly, and verifies the rate.
 func TestPace(t *testing.T) {
-	p := newPace(1e6)
+	p := newThrottler(1e6)
 	now := time.UnixMilli(0)
 	var sum float64
 	for now.UnixMilli() < 20_000 {
 		sum += 256 << 10
 		wait := p.took(256<<10, now)
-		if wait > 0 && wait < paceInterval {
+		if wait > 0 && wait < throttleInterval {
 			t.Fatalf("waits %v, less than the time over which the rate is measured", wait)
 		}
 		now = now.Add(time.Millisecond + wait)
@@ -274,17 +274,17 @@ func TestPace(t *testing.T) {
 	if rate := sum / 10; rate > 1.2e6 {
 		t.Errorf("%.0f bytes a second after a quiet time", rate)
 	}
-	p = newPace(math.MaxFloat64)
+	p = newThrottler(math.MaxFloat64)
 	if d := p.took(1e12, now); d > 0 {
 		t.Errorf("waits %v without a bound", d)
 	}
-	if d := newPace(1000).took(10_300, now); d != 10*time.Second {
+	if d := newThrottler(1000).took(10_300, now); d != 10*time.Second {
 		t.Errorf("waits %v after a batch that is larger than the burst", d)
 	}
-	if d := newPace(1e-9).took(1<<30, now); d != longestDelay {
+	if d := newThrottler(1e-9).took(1<<30, now); d != longestDelay {
 		t.Errorf("waits %v at a tiny rate", d)
 	}
-	p = newPace(1e6)
+	p = newThrottler(1e6)
 	if n := testing.AllocsPerRun(100, func() { p.took(100, now) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}

@@ -60,8 +60,8 @@ func (c *Live) Completes(p kafka.TopicPartition, producer kafka.ProducerID) bool
 	return slices.Contains(c.completes[producer], p)
 }
 
-// history has the recent decisions of one transactional id.
-type history struct {
+// txnDecisions has the recent decisions of one transactional id.
+type txnDecisions struct {
 	entries        []entry
 	coordinator    int
 	floor, ceiling kafka.Offset
@@ -69,10 +69,10 @@ type history struct {
 
 // FindLive returns the latest cut that the offsets prove.
 func FindLive(coordinators []Coordinator, markers []Marker) *Live {
-	var all []history
+	var all []txnDecisions
 	for i, c := range coordinators {
 		for _, id := range slices.Sorted(maps.Keys(c.byID)) {
-			all = append(all, history{c.byID[id], i, c.Floor, c.Ceiling})
+			all = append(all, txnDecisions{c.byID[id], i, c.Floor, c.Ceiling})
 		}
 	}
 	c := &Live{
@@ -90,7 +90,7 @@ func FindLive(coordinators []Coordinator, markers []Marker) *Live {
 }
 
 // firstUnproven returns the time of the first commit with a record above its ceiling.
-func (c *Live) firstUnproven(all []history) int64 {
+func (c *Live) firstUnproven(all []txnDecisions) int64 {
 	limit := int64(Never)
 	for _, h := range all {
 		for _, e := range h.entries {
@@ -107,7 +107,7 @@ func (c *Live) firstUnproven(all []history) int64 {
 }
 
 // split returns the decisions before and after a cut that undoes the commits from a time on.
-func (h history) split(limit int64) (kept, undone []entry) {
+func (h txnDecisions) split(limit int64) (kept, undone []entry) {
 	i := slices.IndexFunc(h.entries, func(e entry) bool { return e.offset >= h.floor && e.time >= limit })
 	if i < 0 || !slices.ContainsFunc(h.entries[i:], func(e entry) bool { return e.commits }) {
 		return h.entries, nil
@@ -116,7 +116,7 @@ func (h history) split(limit int64) (kept, undone []entry) {
 }
 
 // moveToPauses lowers the limit until times can tell which markers of old clients lie after it.
-func (c *Live) moveToPauses(all []history, limit, skew int64) int64 {
+func (c *Live) moveToPauses(all []txnDecisions, limit, skew int64) int64 {
 	const safety = 4 // the bound is in the middle of the pause, and skew may be too low
 	lowered := limit
 	for again := true; again; {
@@ -138,7 +138,7 @@ func (c *Live) moveToPauses(all []history, limit, skew int64) int64 {
 
 // skewOf returns how far the brokers' clocks are seen to differ. With equal clocks, each marker
 // lies between a decision of its producer and the completion.
-func skewOf(all []history, markers []Marker) (skew int64) {
+func skewOf(all []txnDecisions, markers []Marker) (skew int64) {
 	byProducer := map[kafka.ProducerID][]entry{}
 	for _, h := range all {
 		byProducer[h.entries[0].producer] = h.entries
@@ -158,7 +158,7 @@ func skewOf(all []history, markers []Marker) (skew int64) {
 	return skew
 }
 
-func (c *Live) apply(h history, limit int64) {
+func (c *Live) apply(h txnDecisions, limit int64) {
 	kept, undone := h.split(limit)
 	for _, e := range kept {
 		c.Unsure = c.Unsure || (e.commits && e.time >= limit)

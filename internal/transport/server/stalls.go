@@ -100,26 +100,28 @@ type sighting struct {
 	bytes, moved int64
 }
 
-// pace is the history of a connection that was sighted in all recent looks.
-type pace struct {
+// transferProgress is the history of a connection that was sighted in all recent looks.
+type transferProgress struct {
 	sighting
 	looks     int   // since its first sighting
 	lag       int64 // looks since its last step
 	stepMoved int64 // moved at that step
 }
 
-func (p *pace) step() int64 { return p.bytes / stepsPerShare }
+func (p *transferProgress) step() int64 { return p.bytes / stepsPerShare }
 
-func (p *pace) slow() bool { return p.lag >= slowLooks }
+func (p *transferProgress) slow() bool { return p.lag >= slowLooks }
 
-func (p *pace) stalled() bool { return (p.moved-p.stepMoved)*stalledFactor*slowLooks < p.step()*p.lag }
+func (p *transferProgress) stalled() bool {
+	return (p.moved-p.stepMoved)*stalledFactor*slowLooks < p.step()*p.lag
+}
 
 // paces applies the rules to the looks at one budget.
-type paces map[*conn]pace
+type paces map[*conn]transferProgress
 
 // look returns the connections to close, so that the slow ones keep at most allowed bytes.
 func (ps *paces) look(sightings []sighting, allowed int64) (excess []*conn) {
-	var moving, stalled []pace
+	var moving, stalled []transferProgress
 	next := make(paces, len(sightings))
 	for _, s := range sightings {
 		p, known := (*ps)[s.c]
@@ -137,8 +139,8 @@ func (ps *paces) look(sightings []sighting, allowed int64) (excess []*conn) {
 		}
 	}
 	*ps = next
-	for _, group := range [][]pace{moving, stalled} {
-		slices.SortStableFunc(group, func(a, b pace) int { return b.looks - a.looks })
+	for _, group := range [][]transferProgress{moving, stalled} {
+		slices.SortStableFunc(group, func(a, b transferProgress) int { return b.looks - a.looks })
 		for _, p := range group {
 			if p.bytes <= allowed {
 				allowed -= p.bytes

@@ -19,8 +19,8 @@ const (
 	maxRoundBytes = 256 << 20
 )
 
-// pace describes the current round.
-type pace struct {
+// sendRound describes the current round.
+type sendRound struct {
 	began       time.Time
 	sent, limit int64 // bytes
 }

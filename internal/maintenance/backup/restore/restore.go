@@ -41,7 +41,7 @@ type Restore struct {
 	logs    []*log
 	byID    map[kafka.TopicIDPartition]*log
 	offsets []archive.Chunk // the logs that are made from Point.Offsets
-	pace    pace
+	pace    sendRound
 
 	sumOfEnds kafka.Offset // at the last progress
 	buffers   [][]byte     // one for each request at a time
