@@ -52,6 +52,10 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 			extension.MemoryShortage.SetJSON(&resp.UnknownTags, shortage)
 		}
 	}
+	var uncleanable map[kafka.TopicPartition]error
+	if b.Uncleanable != nil {
+		uncleanable = b.Uncleanable()
+	}
 	for _, d := range b.Replicas().LogDirs(want) {
 		rd := kmsg.NewDescribeLogDirsResponseDir()
 		rd.Dir = d.Name
@@ -66,7 +70,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 			if d.Space.Full {
 				repair.SetFull(&rd, d.Space.Resume)
 			}
-			b.describeLogs(&rd, d.Logs)
+			b.describeLogs(&rd, d.Logs, uncleanable)
 			if b.Replicas().Impaired(d.Name) {
 				liveness.MarkImpaired(&rd)
 			}
@@ -78,7 +82,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 }
 
 // describeLogs adds a directory's logs to the response, grouped by topic.
-func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replica.LogInfo) {
+func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replica.LogInfo, uncleanable map[kafka.TopicPartition]error) {
 	topics := make(map[string]int)
 	for _, l := range logs {
 		n, ok := topics[l.Partition.Topic]
@@ -94,6 +98,9 @@ func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replic
 		if !l.Future {
 			repair.SetFindings(&rp, b.Replicas().Findings(l.Partition))
 			b.describeTier(&rp, l.Partition)
+			if err := uncleanable[l.Partition]; err != nil {
+				extension.UncleanableLog.Set(&rp.UnknownTags, []byte(err.Error()))
+			}
 		}
 		rd.Topics[n].Partitions = append(rd.Topics[n].Partitions, rp)
 	}

@@ -76,6 +76,8 @@ type Broker struct {
 	MemoryShortage func() (admission.MemoryShortage, bool)
 	// ConversionShortage is the same for the memory of conversions for old consumers.
 	ConversionShortage func() (admission.MemoryShortage, bool)
+	// Uncleanable returns the errors that have stopped the compaction of logs. It may be nil.
+	Uncleanable func() map[kafka.TopicPartition]error
 	// A conversion for an old client may unpack UsualUnpacked bytes at once, or MaxUnpacked in the
 	// turn for large ones. 0 leaves the limit to package record.
 	UsualUnpacked, MaxUnpacked int

@@ -28,6 +28,7 @@ var (
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
 	RemoteFindings  = field("DescribeLogDirs, partition", 18521)
+	UncleanableLog  = field("DescribeLogDirs, partition", 18522)
 	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
 	FullDir         = field("DescribeLogDirs, directory", 18535)
 	Safeguards      = field("DescribeLogDirs", 18600)

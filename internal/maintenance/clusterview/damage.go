@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
@@ -28,6 +29,30 @@ func (r *Report) Damage() (all []Damage) {
 		}
 	}
 	return all
+}
+
+// uncleanable describes the logs whose compaction an error has stopped, with the first one's cause.
+func (r *Report) uncleanable(list func([]string) string) []string {
+	var names []string
+	var cause []byte
+	for _, d := range r.Dirs {
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				why := extension.UncleanableLog.Get(&p.UnknownTags)
+				if why == nil {
+					continue
+				}
+				names = append(names, kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}.String())
+				if cause == nil {
+					cause = why
+				}
+			}
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("It can't compact %s. Such a log grows without limit. The cause for %s: %s. Remove the cause, and restart the broker.", list(names), names[0], cause)}
 }
 
 // lacks reports whether the broker has described its directories without a log of the partition.

@@ -82,7 +82,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	if shared := x.sharedAddress(id); shared != "" {
 		return []string{shared} // all other evidence may be about the wrong broker
 	}
-	lines := append(x.strain(id, "It"), x.damage(id)...)
+	lines := slices.Concat(x.strain(id, "It"), x.damage(id), x.Reports[id].uncleanable(list))
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
 	missing := x.unserved(id)

@@ -374,6 +374,18 @@ func (c *cleaners) leave(log *storage.Log, now time.Time) bool {
 	return c.busy[log] || forGood || now.Before(c.postponed[log])
 }
 
+// Uncleanable returns the error for each log that is no longer compacted. Unlike CleanerState, it
+// doesn't look at the logs.
+func (l *Loop) Uncleanable() map[kafka.TopicPartition]error {
+	l.clean.mu.Lock()
+	defer l.clean.mu.Unlock()
+	reasons := make(map[kafka.TopicPartition]error, len(l.clean.aside))
+	for log, reason := range l.clean.aside {
+		reasons[log.Partition()] = reason
+	}
+	return reasons
+}
+
 // CleanerState returns the current state of compaction.
 func (l *Loop) CleanerState(now time.Time) CleanerState {
 	c := &l.clean
