@@ -109,13 +109,21 @@ func (p properties) setLiteral(key, value string) {
 	p[key] = strings.TrimPrefix(config.FormatProperty("", value), "=")
 }
 
-// readOptional returns the contents of a file, or nothing if it doesn't exist.
+// readOptional returns the text of a file, or nothing if it doesn't exist. UTF-16 becomes UTF-8,
+// because lines that are appended to it would otherwise be unreadable.
 func (c *Container) readOptional(name string) ([]byte, error) {
 	text, err := os.ReadFile(c.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return text, err
+	if err != nil {
+		return nil, err
+	}
+	text, err = config.DecodeText(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
 }
 
 // list splits a list with commas, and leaves out empty elements.

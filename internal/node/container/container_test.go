@@ -101,6 +101,20 @@ func TestFull(t *testing.T) {
 	refused(t, "KAFKA_CFG_ZOOKEEPER_CONNECT=a:2181", "only in KRaft mode")
 }
 
+// The variables and the image's defaults are appended to a mounted file, whatever its encoding.
+func TestMountedFileInUTF16(t *testing.T) {
+	text := "\xff\xfe"
+	for _, r := range "num.partitions=7\r\n" {
+		text += string(r) + "\x00"
+	}
+	c := full(t, "KAFKA_MIN_INSYNC_REPLICAS=2")
+	write(t, c, apacheFile, text)
+	if err := c.Configure(file); err != nil {
+		t.Fatal(err)
+	}
+	has(t, c, file, "num.partitions=7", "min.insync.replicas=2", "log.dirs="+kafkaData)
+}
+
 func TestSingleNode(t *testing.T) {
 	configured(t, "KAFKA_REST_HOST_NAME=a", "rest.host.name", "offsets.topic.replication.factor=1", "controller.quorum.voters=1@localhost:29093",
 		"advertised.listeners=PLAINTEXT://localhost:29092,PLAINTEXT_HOST://localhost:9092")
