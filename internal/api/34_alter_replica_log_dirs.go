@@ -9,12 +9,12 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -52,11 +52,11 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		b.acceptLosses(r, &req)
 		return nil
 	}
-	if q := (tiered.Resume{}); extension.ResumeTiered.GetJSON(&req.UnknownTags, &q) {
+	if q := (tieredmsg.Resume{}); extension.ResumeTiered.GetJSON(&req.UnknownTags, &q) {
 		b.resumeTiered(r, q)
 		return nil
 	}
-	if q := (tiered.Skip{}); extension.SkipRemote.GetJSON(&req.UnknownTags, &q) {
+	if q := (tieredmsg.Skip{}); extension.SkipRemote.GetJSON(&req.UnknownTags, &q) {
 		b.skipRemote(r, q)
 		return nil
 	}
@@ -143,8 +143,8 @@ func (b *Broker) acceptLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsReque
 }
 
 // resumeTiered handles the request of highwater tiered resume.
-func (b *Broker) resumeTiered(r *rpc.Request, q tiered.Resume) {
-	answer := tiered.Resumption{Error: "the user needs the operation Alter on the cluster"}
+func (b *Broker) resumeTiered(r *rpc.Request, q tieredmsg.Resume) {
+	answer := tieredmsg.Resumption{Error: "the user needs the operation Alter on the cluster"}
 	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
 		answer = b.Replicas().Resume(r.Received, q)
 	}
@@ -157,8 +157,8 @@ func (b *Broker) resumeTiered(r *rpc.Request, q tiered.Resume) {
 }
 
 // skipRemote handles the request of highwater skip-lost about remote records.
-func (b *Broker) skipRemote(r *rpc.Request, q tiered.Skip) {
-	loss := tiered.Loss{Error: "the user needs the operation Alter on the cluster"}
+func (b *Broker) skipRemote(r *rpc.Request, q tieredmsg.Skip) {
+	loss := tieredmsg.Loss{Error: "the user needs the operation Alter on the cluster"}
 	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
 		if rep, err := b.Replicas().Lookup(q.Topic, q.Partition); err != nil {
 			loss.Error = err.Error()

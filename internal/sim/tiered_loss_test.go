@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/tiered"
@@ -130,7 +131,7 @@ func (m *tiering) hasLocally(n *raftNode, b *linkedBatch) bool {
 	return r != nil && slices.Contains(m.last(r.Log()).from(r.Log().LocalStartOffset()), b)
 }
 
-func (m *tiering) findings(n *raftNode) tiered.Findings {
+func (m *tiering) findings(n *raftNode) tieredmsg.Findings {
 	return n.broker.replicas.Remote().Findings(n.tiered())
 }
 
@@ -263,7 +264,7 @@ func (m *tiering) keepDiverged() {
 	m.sleep(3 * time.Second)
 	reported := m.findings(m.leader()).Diverged
 	for _, b := range lost {
-		named := slices.ContainsFunc(reported, func(r tiered.Range) bool { return r.First <= b.BaseOffset() && b.LastOffset() <= r.Last })
+		named := slices.ContainsFunc(reported, func(r tieredmsg.Range) bool { return r.First <= b.BaseOffset() && b.LastOffset() <= r.Last })
 		require(m.stored(b) != nil && named, "T10: offset %d is gone, or not among %v", b.LastOffset(), reported)
 	}
 	m.c.Stats["diverged segments kept"]++
@@ -318,7 +319,7 @@ func (m *tiering) loseEntries() {
 	}
 	n := m.leader()
 	m.until("the finding", func() bool {
-		return slices.Equal(m.findings(n).Unlisted, tiered.Ranges{{First: gone.Start, Last: gone.Last}})
+		return slices.Equal(m.findings(n).Unlisted, tieredmsg.Ranges{{First: gone.Start, Last: gone.Last}})
 	})
 	for _, timestamp := range []int64{replica.MaxTimestamp, m.Now.Add(time.Hour).UnixMilli()} {
 		got := m.search(n, timestamp)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/remote"
@@ -217,7 +218,7 @@ func (m *tiering) emptyBrokers() {
 func (m *tiering) resumeAfter(loss func()) {
 	old := m.producePlain(5)
 	m.until("the uploads (T8)", func() bool { return old.Size() == 0 })
-	at := tiered.ResumePoint{Start: old.LogStartOffset(), Last: old.EndOffset() - 1, LastEpoch: m.last(old).PartitionLeaderEpoch()}
+	at := tieredmsg.ResumePoint{Start: old.LogStartOffset(), Last: old.EndOffset() - 1, LastEpoch: m.last(old).PartitionLeaderEpoch()}
 	loss()
 	for range 100 {
 		m.sleep(m.upTo(400 * time.Millisecond))
@@ -245,7 +246,7 @@ func (m *tiering) skipLostObject() {
 		gone = m.stored(m.last(n.tiered().Log()))
 	}
 	m.loseObjects(gone)
-	q := tiered.Skip{Topic: tieredTopic, First: max(gone.Start, first), Last: gone.Last}
+	q := tieredmsg.Skip{Topic: tieredTopic, First: max(gone.Start, first), Last: gone.Last}
 	lost := m.askLoss(n, q).Lost
 	if lost == nil { // another upload has its records
 		return
@@ -265,7 +266,7 @@ func (m *tiering) skipLostObject() {
 	}
 }
 
-func (m *tiering) askLoss(n *raftNode, q tiered.Skip) (loss tiered.Loss) {
+func (m *tiering) askLoss(n *raftNode, q tieredmsg.Skip) (loss tieredmsg.Loss) {
 	m.until("an answer about lost records (T15)", func() bool {
 		loss = n.broker.replicas.Remote().SkipLost(n.tiered(), q)
 		return !loss.Pending

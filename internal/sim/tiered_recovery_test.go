@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -101,7 +102,7 @@ func (m *tiering) loseAllDisks() {
 	uploaded := m.uploadedLogs()[0]
 	// A leader that never saw tiering switched off still serves the segments of that sweep.
 	require(uploaded.Start <= max(start, m.expired) && uploaded.Tip.LastEpoch() == epoch, "T13: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
-	at := tiered.ResumePoint{Start: max(start, uploaded.Start), Last: uploaded.Tip.Last, LastEpoch: epoch}
+	at := tieredmsg.ResumePoint{Start: max(start, uploaded.Start), Last: uploaded.Tip.Last, LastEpoch: epoch}
 	m.resume(at)
 	if m.oneIn(2) {
 		m.awaitFullISR()
@@ -131,14 +132,14 @@ func (m *tiering) uploadedLogs() []tiered.UploadedLog {
 }
 
 // resume takes the steps of the command.
-func (m *tiering) resume(at tiered.ResumePoint) {
+func (m *tiering) resume(at tieredmsg.ResumePoint) {
 	n := m.anyBroker()
 	m.until("a leader with the uploaded records (T13)", func() bool {
 		p := m.state()
 		if p.Leader != kafka.NoBroker {
 			n = m.c.node(p.Leader)
 		}
-		a := n.broker.replicas.Resume(m.Now, tiered.Resume{TopicID: m.id.TopicID, LeaderEpoch: p.LeaderEpoch, After: &at})
+		a := n.broker.replicas.Resume(m.Now, tieredmsg.Resume{TopicID: m.id.TopicID, LeaderEpoch: p.LeaderEpoch, After: &at})
 		require(a.Error == "", "T13: n%d refuses: %s", n.id, a.Error)
 		if !a.Done {
 			return false

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/metadata"
@@ -74,11 +75,11 @@ func TestFormats(t *testing.T) {
 		"span":                     pin.JSON[repair.Span](),
 		"border":                   pin.JSON[border.Border](),
 		"listed abort":             pin.JSON[repair.ListedAbort](),
-		"remote findings":          pin.JSON[tiered.Findings](),
-		"tiered resume":            pin.JSON[tiered.Resume](),
-		"tiered resumption":        pin.JSON[tiered.Resumption](),
-		"tiered skip":              pin.JSON[tiered.Skip](),
-		"tiered loss":              pin.JSON[tiered.Loss](),
+		"remote findings":          pin.JSON[tieredmsg.Findings](),
+		"tiered resume":            pin.JSON[tieredmsg.Resume](),
+		"tiered resumption":        pin.JSON[tieredmsg.Resumption](),
+		"tiered skip":              pin.JSON[tieredmsg.Skip](),
+		"tiered loss":              pin.JSON[tieredmsg.Loss](),
 		"tiered adoption":          pin.JSON[safeguard.Adoption](),
 		"backup's summary":         pin.JSON[backup.Summary](),
 		"backup's state":           pin.JSON[archive.State](),

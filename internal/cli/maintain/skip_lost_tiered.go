@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 const guessedOutcome = "Warning: the transaction of producer %d from offset %d on counts as committed. The lost records may have had its abort marker.\n"
@@ -25,20 +25,20 @@ func (m *maintenance) skipRemote(view *clusterView, s repair.Skip, force bool) (
 	if p, ok := view.Partition(tp); !ok || p.Leader == kafka.NoBroker || !view.Tiered(s.Topic) {
 		return false, nil
 	}
-	q := tiered.Skip{Topic: s.Topic, Partition: s.Partition, First: s.First, Last: s.Last}
+	q := tieredmsg.Skip{Topic: s.Topic, Partition: s.Partition, First: s.First, Last: s.Last}
 	loss, err := m.surveyRemote(view, q)
 	if err != nil || loss.Lost == nil {
 		return err != nil, err
 	}
 	if loss.Remains != nil && !force {
-		m.Env.Printf("The objects with the offsets %v of %v are damaged or incomplete, and consumers may still get some of their records.\n", tiered.Ranges(loss.Remains), tp)
+		m.Env.Printf("The objects with the offsets %v of %v are damaged or incomplete, and consumers may still get some of their records.\n", tieredmsg.Ranges(loss.Remains), tp)
 		m.Env.Println("Nothing was changed. Restore the objects, or copy the records that you need. Then add --force to give up all of these offsets.")
 		return true, tool.Exit(1)
 	}
-	m.Env.Printf("These offsets of %v will be dropped for good:\n  in remote storage: %v\n", tp, tiered.Ranges(loss.Lost))
+	m.Env.Printf("These offsets of %v will be dropped for good:\n  in remote storage: %v\n", tp, tieredmsg.Ranges(loss.Lost))
 	m.Env.Println("No replica has them, or can use their objects. A wrong bucket, prefix or key pair on all brokers looks the same.")
 	if loss.Unlisted != nil {
-		m.Env.Printf("Warning: %s doesn't list the offsets %v, so their objects may exist. Try highwater tiered rebuild first.\n", kafka.RemoteLogMetadata, tiered.Ranges(loss.Unlisted))
+		m.Env.Printf("Warning: %s doesn't list the offsets %v, so their objects may exist. Try highwater tiered rebuild first.\n", kafka.RemoteLogMetadata, tieredmsg.Ranges(loss.Unlisted))
 	}
 	for _, t := range loss.Guessed {
 		m.Env.Printf(guessedOutcome, t.Producer, t.First)
@@ -55,13 +55,13 @@ func (m *maintenance) skipRemote(view *clusterView, s repair.Skip, force bool) (
 	}
 	m.Env.Println("Done. Readers now go on after these offsets.")
 	if loss.Remains != nil {
-		m.Env.Printf("Move the old objects with the offsets %v out of the bucket. Otherwise a broker tries them again after each start, and Kafka may stop there.\n", tiered.Ranges(loss.Remains))
+		m.Env.Printf("Move the old objects with the offsets %v out of the bucket. Otherwise a broker tries them again after each start, and Kafka may stop there.\n", tieredmsg.Ranges(loss.Remains))
 	}
 	return true, nil
 }
 
 // dropRemote asks all replicas again, because the operator may have taken long to confirm.
-func (m *maintenance) dropRemote(q tiered.Skip, announced []tiered.Transaction) error {
+func (m *maintenance) dropRemote(q tieredmsg.Skip, announced []tieredmsg.Transaction) error {
 	view, err := m.view(false)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (m *maintenance) dropRemote(q tiered.Skip, announced []tiered.Transaction) 
 }
 
 // surveyRemote returns the leader's answer, if no other replica can read what that has lost.
-func (m *maintenance) surveyRemote(view *clusterView, q tiered.Skip) (tiered.Loss, error) {
+func (m *maintenance) surveyRemote(view *clusterView, q tieredmsg.Skip) (tieredmsg.Loss, error) {
 	tp := kafka.TopicPartition{Topic: q.Topic, Partition: q.Partition}
 	p, _ := view.Partition(tp)
 	loss, err := m.askLoss(view, p.Leader, q)
@@ -109,7 +109,7 @@ func (m *maintenance) surveyRemote(view *clusterView, q tiered.Skip) (tiered.Los
 	return loss, nil
 }
 
-func (m *maintenance) askLoss(view *clusterView, broker kafka.BrokerID, q tiered.Skip) (loss tiered.Loss, _ error) {
+func (m *maintenance) askLoss(view *clusterView, broker kafka.BrokerID, q tieredmsg.Skip) (loss tieredmsg.Loss, _ error) {
 	report := view.Reports[broker]
 	if report == nil {
 		return loss, fmt.Errorf("broker %d doesn't answer", broker)
@@ -118,7 +118,7 @@ func (m *maintenance) askLoss(view *clusterView, broker kafka.BrokerID, q tiered
 		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 		extension.SkipRemote.SetJSON(&req.UnknownTags, q)
 		resp, err := m.AskOnce(report.Link, req)
-		loss = tiered.Loss{}
+		loss = tieredmsg.Loss{}
 		switch {
 		case err != nil:
 		case !extension.SkipRemote.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &loss):

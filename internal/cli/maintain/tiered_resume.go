@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -35,7 +36,7 @@ type resumer struct {
 type resumeStep struct {
 	*tieredPartition
 	broker int32
-	at     tiered.ResumePoint
+	at     tieredmsg.ResumePoint
 	groups groupPlan
 	notes  []string
 }
@@ -266,8 +267,8 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	return nil, r.checkEdges(p, deleted, deleted, deleted)
 }
 
-func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tiered.ResumePoint, error) {
-	at := tiered.ResumePoint{Start: start, Last: log.Tip.Last}
+func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tieredmsg.ResumePoint, error) {
+	at := tieredmsg.ResumePoint{Start: start, Last: log.Tip.Last}
 	switch {
 	case r.hasRange() && (r.first < at.Start || r.last > at.Last):
 		return at, fmt.Errorf("--offsets must lie within %d-%d; the other records were deleted, or never uploaded", at.Start, at.Last)
@@ -280,7 +281,7 @@ func (r *resumer) choosePoint(log *tiered.UploadedLog, start kafka.Offset) (tier
 	return at, nil
 }
 
-func (r *resumer) describe(log *tiered.UploadedLog, at tiered.ResumePoint) (lines []string, _ error) {
+func (r *resumer) describe(log *tiered.UploadedLog, at tieredmsg.ResumePoint) (lines []string, _ error) {
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if at.Start <= at.Last {
 		say("Serve the offsets %d-%d from the bucket. The last upload was at %s.", at.Start, at.Last, moment(log.Tip.EventTime))
@@ -369,12 +370,12 @@ func (t *tieredTool) checkNoKafka(p *tieredPartition) error {
 }
 
 // ask asks a broker about its replica. With a point, the replica is to go on after that.
-func (t *tieredTool) ask(broker int32, p *tieredPartition, after *tiered.ResumePoint) (a tiered.Resumption, _ error) {
+func (t *tieredTool) ask(broker int32, p *tieredPartition, after *tieredmsg.ResumePoint) (a tieredmsg.Resumption, _ error) {
 	if !t.running[broker] && broker != p.state.Leader {
 		return a, errors.New("it isn't running")
 	}
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.ResumeTiered.SetJSON(&req.UnknownTags, tiered.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after})
+	extension.ResumeTiered.SetJSON(&req.UnknownTags, tieredmsg.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after})
 	resp, err := t.Admin.Broker("alterReplicaLogDirs", broker, t.Admin.Timeout, req)
 	switch {
 	case err != nil:

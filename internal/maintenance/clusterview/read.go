@@ -18,9 +18,9 @@ import (
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
-	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // Reader reads views. It is not safe for concurrent use.
@@ -209,7 +209,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 		return NeedsACL("Describe", err)
 	}
 	r.Dirs, r.Sizes, r.backlogs = dirs.Dirs, map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]balance.Backlog{}
-	r.remote = map[kafka.TopicPartition]tiered.Findings{}
+	r.remote = map[kafka.TopicPartition]tieredmsg.Findings{}
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)
 	extension.MemoryShortage.GetJSON(&dirs.UnknownTags, &r.memory)
@@ -231,7 +231,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 				if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
 					r.backlogs[key] = *backlog
 				}
-				if f := new(tiered.Findings); extension.RemoteFindings.GetJSON(&p.UnknownTags, f) {
+				if f := new(tieredmsg.Findings); extension.RemoteFindings.GetJSON(&p.UnknownTags, f) {
 					r.remote[key] = *f
 				}
 			}

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 func tieredCommand(verb string) string {
@@ -16,23 +16,23 @@ func tieredCommand(verb string) string {
 
 // remoteNotices describes what the brokers have found wrong with their remote records.
 func (v *View) remoteNotices() (all notices) {
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Ahead }), "Partitions that take no writes, because their leader lacks the last uploaded records",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Ahead }), "Partitions that take no writes, because their leader lacks the last uploaded records",
 		"A write would reuse those offsets. Go on after them with "+tieredCommand("resume")+". Or save them, and then give them up, with "+tieredCommand("diverged")+".")
-	all.add(v.withFinding(func(f tiered.Findings) bool { return f.EmptyButStored }), "Empty partitions that take no writes, because the store has records of them",
+	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.EmptyButStored }), "Empty partitions that take no writes, because the store has records of them",
 		"A write would reuse their offsets. Run "+tieredCommand("rebuild")+", and then "+tieredCommand("resume")+".")
 	all.add(v.withoutCatalog(), "Tiered partitions whose part of "+catalogTopic+" can't be read",
 		"Their uploads and their retention wait, and a broker that restarts can't serve their remote records. Bring that part back first; the brokers' logs name it. "+
 			"If it has lost records, then run "+tieredCommand("rebuild")+".")
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unlisted }), "Remote records that "+catalogTopic+" doesn't list",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Unlisted }), "Remote records that "+catalogTopic+" doesn't list",
 		"Consumers, searches by time and retention.ms stop there. Delete no objects. Write the entries again with "+tieredCommand("rebuild")+".")
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.OnlyLocal }), "Uploaded records that the store lacks, and a broker still has",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.OnlyLocal }), "Uploaded records that the store lacks, and a broker still has",
 		"The broker keeps them, and uploads them again. If this stays, its log has the reason. "+
 			"Check the bucket's lifecycle rules, and that all brokers have the same bucket or shared directory, key.prefix and key pairs.")
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Missing }), "Uploaded records that a broker finds neither in the store nor on its disk",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Missing }), "Uploaded records that a broker finds neither in the store nor on its disk",
 		"Consumers stop there, unless another replica uploads them again. highwater fsck --config FILE --remote names the objects. Restore them from a version or a backup."+v.skipAdvice())
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
 		"The broker keeps these and all later records on its disk. Its log has the store's error. Test the permissions with highwater config check --remote FILE.")
-	all.add(v.remoteRanges(func(f tiered.Findings) tiered.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
 		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. "+
 			"If the partition has started empty, stop its producers at once, and run "+tieredCommand("resume")+". "+
 			"Otherwise save them, and then release them, with "+tieredCommand("diverged")+".")
@@ -111,7 +111,7 @@ func (v *View) cannotFollow(id kafka.BrokerID) []string {
 }
 
 // remoteRanges names the replicas with one kind of finding.
-func (v *View) remoteRanges(kind func(tiered.Findings) tiered.Ranges) (names []string) {
+func (v *View) remoteRanges(kind func(tieredmsg.Findings) tieredmsg.Ranges) (names []string) {
 	for _, p := range v.Partitions {
 		for _, id := range p.Replicas {
 			if offsets := kind(v.remoteFindings(p, id)); len(offsets) > 0 {
@@ -122,22 +122,22 @@ func (v *View) remoteRanges(kind func(tiered.Findings) tiered.Ranges) (names []s
 	return names
 }
 
-func (v *View) remoteFindings(p safety.Partition, id kafka.BrokerID) tiered.Findings {
+func (v *View) remoteFindings(p safety.Partition, id kafka.BrokerID) tieredmsg.Findings {
 	if r := v.Reports[id]; r != nil {
 		return r.remote[KeyOf(p.ID)]
 	}
-	return tiered.Findings{}
+	return tieredmsg.Findings{}
 }
 
 func (v *View) withoutCatalog() []string {
 	if !v.hasCatalog() { // TryTiers explains that
 		return nil
 	}
-	return v.withFinding(func(f tiered.Findings) bool { return f.NoCatalog })
+	return v.withFinding(func(f tieredmsg.Findings) bool { return f.NoCatalog })
 }
 
 // withFinding names the partitions in which some replica has one kind of finding.
-func (v *View) withFinding(has func(tiered.Findings) bool) (names []string) {
+func (v *View) withFinding(has func(tieredmsg.Findings) bool) (names []string) {
 	for _, p := range v.Partitions {
 		if slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return has(v.remoteFindings(p, id)) }) {
 			names = append(names, p.ID.String())

@@ -7,8 +7,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/maintenance/safety"
-	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // tieredView has a-0 with 1000 bytes. Its leader reports the backlog, unless that is nil.
@@ -70,25 +70,25 @@ func TestMovesCountOnlyTheBacklog(t *testing.T) {
 }
 
 func TestRemoteFindings(t *testing.T) {
-	offsets := tiered.Ranges{{First: 50, Last: 99}}
-	f := func(found tiered.Findings, title, names string) {
+	offsets := tieredmsg.Ranges{{First: 50, Last: 99}}
+	f := func(found tieredmsg.Findings, title, names string) {
 		t.Helper()
 		v := tieredView(nil, "a", "")
 		v.Index[kafka.TopicPartition{Topic: catalogTopic}] = 0
-		v.Reports[1].remote = map[kafka.TopicPartition]tiered.Findings{{Topic: "a"}: found}
+		v.Reports[1].remote = map[kafka.TopicPartition]tieredmsg.Findings{{Topic: "a"}: found}
 		if got := v.TierNotices(); len(got) != 1 || !strings.Contains(got[0].Title, title) || strings.Join(got[0].Names, " ") != names || got[0].Suspicion {
 			t.Errorf("got %+v", got)
 		}
 	}
 	const replica = "a-0 on broker 1 (offsets 50-99)"
-	f(tiered.Findings{NoCatalog: true}, "can't be read", "a-0")
-	f(tiered.Findings{Unlisted: offsets}, "doesn't list", replica)
-	f(tiered.Findings{OnlyLocal: offsets}, "still has", replica)
-	f(tiered.Findings{Missing: offsets}, "neither", replica)
-	f(tiered.Findings{Unverified: offsets}, "fails to confirm", replica)
-	f(tiered.Findings{Diverged: offsets}, "leader lacks", replica)
+	f(tieredmsg.Findings{NoCatalog: true}, "can't be read", "a-0")
+	f(tieredmsg.Findings{Unlisted: offsets}, "doesn't list", replica)
+	f(tieredmsg.Findings{OnlyLocal: offsets}, "still has", replica)
+	f(tieredmsg.Findings{Missing: offsets}, "neither", replica)
+	f(tieredmsg.Findings{Unverified: offsets}, "fails to confirm", replica)
+	f(tieredmsg.Findings{Diverged: offsets}, "leader lacks", replica)
 
-	ending := tiered.Findings{Awaited: []kafka.BrokerID{1}, UploadedEnd: 120}
+	ending := tieredmsg.Findings{Awaited: []kafka.BrokerID{1}, UploadedEnd: 120}
 	waits := func(why string, below int) {
 		t.Helper()
 		f(ending, "although tiering is off", fmt.Sprintf("a-0 for broker %d (%s; or give up all records below offset %d)", ending.Awaited[0], why, below))
@@ -100,13 +100,13 @@ func TestRemoteFindings(t *testing.T) {
 	waits("it can't copy the offsets 50-99: no space", 100)
 	ending.Awaited[0] = 9
 	waits("not in sync", 120)
-	f(tiered.Findings{Awaited: []kafka.BrokerID{1}}, "although tiering is off", "a-0 for broker 1 (it has not confirmed its records)")
-	f(tiered.Findings{NotCopiedBack: offsets}, "although tiering is off", "a-0 for broker 1 (it lacks the offsets 50-99)")
+	f(tieredmsg.Findings{Awaited: []kafka.BrokerID{1}}, "although tiering is off", "a-0 for broker 1 (it has not confirmed its records)")
+	f(tieredmsg.Findings{NotCopiedBack: offsets}, "although tiering is off", "a-0 for broker 1 (it lacks the offsets 50-99)")
 }
 
 func TestMoveKeepsTheLastCopy(t *testing.T) {
 	v := laggingView()
-	v.Reports[1].remote = map[kafka.TopicPartition]tiered.Findings{{Topic: "a"}: {OnlyLocal: tiered.Ranges{{}}}}
+	v.Reports[1].remote = map[kafka.TopicPartition]tieredmsg.Findings{{Topic: "a"}: {OnlyLocal: tieredmsg.Ranges{{}}}}
 	v.merge()
 	for stays, want := range map[kafka.BrokerID]bool{1: false, 2: true} {
 		got := safety.Reassign(&v.Cluster, []safety.Move{{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{stays}}})

@@ -11,9 +11,9 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quota/admission"
 )
 
@@ -56,10 +56,10 @@ type Report struct {
 
 	safeguards safeguard.Status
 	overloads  []admission.Overload
-	memory     admission.MemoryShortage                 // zero unless the broker reports one
-	converting admission.MemoryShortage                 // likewise, for the conversions for old consumers
-	backlogs   map[kafka.TopicPartition]balance.Backlog // Kafka reports none
-	remote     map[kafka.TopicPartition]tiered.Findings // only those with a finding
+	memory     admission.MemoryShortage                    // zero unless the broker reports one
+	converting admission.MemoryShortage                    // likewise, for the conversions for old consumers
+	backlogs   map[kafka.TopicPartition]balance.Backlog    // Kafka reports none
+	remote     map[kafka.TopicPartition]tieredmsg.Findings // only those with a finding
 }
 
 // Partition returns the state of a partition, if it exists.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -358,7 +359,7 @@ func (m *Manager) payForCopy(ctx context.Context, k *outlook, n int64) error {
 // addEnding adds what the end of tiering waits for to the findings of a replica. It waits for no
 // round, because a partition must not look healthy right after the switch. But topics that
 // were never tiered may have remote.storage.enable=false too, so that alone shows no wait.
-func (m *Manager) addEnding(r *replica.Replica, f *tiered.Findings) {
+func (m *Manager) addEnding(r *replica.Replica, f *tieredmsg.Findings) {
 	log := r.Log()
 	if leads, _ := r.Leads(); leads {
 		switchedOff := log.Config().Tier.Mode == storage.TierDeleted || log.Tier().Ending()
@@ -367,7 +368,7 @@ func (m *Manager) addEnding(r *replica.Replica, f *tiered.Findings) {
 		}
 	}
 	if log.Tier().Ending() {
-		f.NotCopiedBack = tiered.Ranges{{First: log.LogStartOffset(), Last: log.LocalStartOffset() - 1}}
+		f.NotCopiedBack = tieredmsg.Ranges{{First: log.LogStartOffset(), Last: log.LocalStartOffset() - 1}}
 		m.locked(func() {
 			if t := m.tasks[r]; t != nil {
 				f.CannotCopyBack = t.ending.failure

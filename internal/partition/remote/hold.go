@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
@@ -113,13 +114,13 @@ func (m *Manager) updateComparison(t *task, h *replica.Hold, note func(*comparis
 }
 
 // heldLocked returns the findings Ahead and EmptyButStored.
-func (t *task) heldLocked() (ahead tiered.Ranges, emptyButStored bool) {
+func (t *task) heldLocked() (ahead tieredmsg.Ranges, emptyButStored bool) {
 	c, end := t.comparisonLocked(t.replica.Hold()), t.replica.Log().EndOffset()
 	if c == nil || !c.hold.Refuses() {
 		return nil, false
 	}
 	if c.end > end {
-		return tiered.Ranges{{First: end, Last: c.end - 1}}, false
+		return tieredmsg.Ranges{{First: end, Last: c.end - 1}}, false
 	}
 	return nil, c.unlisted(end == 0)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/readcache"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -90,7 +91,7 @@ type task struct {
 	losses            losses
 	ending            ending
 	comparison        *comparison // may be nil
-	findings          tiered.Findings
+	findings          tieredmsg.Findings
 	prefixFailure     prefixFailure
 	failures          int       // of uploads, in a row
 	retry             time.Time // no upload begins earlier

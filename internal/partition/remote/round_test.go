@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -52,7 +53,7 @@ func TestMissedEpochIsTakenFromUpload(t *testing.T) {
 		catalog.Apply(tiered.Record{Segment: s})
 	}
 	k := &outlook{log: l, revision: l.SettledRevision(), epochs: tiered.History{Epochs: fromFile(l.Epochs()), End: l.EndOffset()}}
-	k.View = tiered.NewViewWithDamage(catalog.List(tiered.Partition{}), k.epochs, []tiered.Range{{First: 2, Last: 3}}, nil)
+	k.View = tiered.NewViewWithDamage(catalog.List(tiered.Partition{}), k.epochs, []tieredmsg.Range{{First: 2, Last: 3}}, nil)
 	m := &Manager{o: Options{Info: func(string, ...any) {}}}
 	must.Succeed(t, m.restoreMissedEpochs(k))
 	if got := fromFile(l.Epochs()); !slices.Equal(got, want) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -189,9 +190,9 @@ func (m *Manager) look(log *storage.Log) (*outlook, error) {
 // lookAt is the part of look that doesn't wait for the log's lock.
 func (m *Manager) lookAt(log *storage.Log, topic kafka.TopicID, revision uint64) (*outlook, error) {
 	k := &outlook{id: partitionOf(log.Partition(), topic), log: log, revision: revision}
-	var damaged []tiered.Range
+	var damaged []tieredmsg.Range
 	for _, d := range log.Damage() { // before the epochs, which a repair may correct
-		damaged = append(damaged, tiered.Range{First: d.First, Last: d.End - 1})
+		damaged = append(damaged, tieredmsg.Range{First: d.First, Last: d.End - 1})
 	}
 	k.epochs.End = log.EndOffset()
 	k.epochs.Epochs = fromFile(log.Epochs())

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -18,25 +19,25 @@ import (
 	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
-// skipQuestion is a tiered.Skip in a form that can be compared.
+// skipQuestion is a tieredmsg.Skip in a form that can be compared.
 type skipQuestion string
 
 // SkipLost implements replica.Remote.
-func (m *Manager) SkipLost(r *replica.Replica, q tiered.Skip) tiered.Loss {
+func (m *Manager) SkipLost(r *replica.Replica, q tieredmsg.Skip) tieredmsg.Loss {
 	answer, err := m.searches.ask(skipQuestion(fmt.Sprint(q)), func(ctx context.Context) (any, error) {
 		loss, err := m.skipLost(ctx, r, q)
 		if err != nil {
-			loss = tiered.Loss{Error: err.Error()}
+			loss = tieredmsg.Loss{Error: err.Error()}
 		}
 		return loss, nil
 	})
-	loss, _ := answer.(tiered.Loss)
+	loss, _ := answer.(tieredmsg.Loss)
 	loss.Pending = err != nil
 	return loss
 }
 
-func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Skip) (loss tiered.Loss, _ error) {
-	asked := tiered.Range{First: q.First, Last: q.Last}
+func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tieredmsg.Skip) (loss tieredmsg.Loss, _ error) {
+	asked := tieredmsg.Range{First: q.First, Last: q.Last}
 	k, err := m.lookAtLosses(ctx, r.Log(), asked, q.Doubted)
 	if err != nil {
 		return loss, err
@@ -49,7 +50,7 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 	} else if !leads {
 		return loss, nil
 	}
-	if q.Drop && !slices.Equal(loss.Lost, []tiered.Range{asked}) {
+	if q.Drop && !slices.Equal(loss.Lost, []tieredmsg.Range{asked}) {
 		return loss, errors.New("other offsets are lost now; repeat the command")
 	}
 	for _, lost := range loss.Lost {
@@ -67,20 +68,20 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tiered.Ski
 }
 
 // describeRemains finds the segments of a lost range whose records aren't known to be gone.
-func (m *Manager) describeRemains(ctx context.Context, k *outlook, lost tiered.Range, loss *tiered.Loss) {
+func (m *Manager) describeRemains(ctx context.Context, k *outlook, lost tieredmsg.Range, loss *tieredmsg.Loss) {
 	for _, p := range k.served().Unreadable(lost.First, lost.Last+1) {
 		if p.Doubted != nil {
 			loss.Doubted = append(loss.Doubted, *p.Doubted)
 		}
 		if err := m.source.readsAt(ctx, p.Segment, p.Start); !errors.Is(err, tiered.ErrMissing) {
-			loss.Remains = append(loss.Remains, tiered.Range{First: p.From, Last: p.End - 1})
+			loss.Remains = append(loss.Remains, tieredmsg.Range{First: p.From, Last: p.End - 1})
 		}
 	}
 }
 
 // lookAtLosses asks the store about the segments in a range, and about its lost neighbors. It also
 // reads the offsets that another broker doubts.
-func (m *Manager) lookAtLosses(ctx context.Context, log *storage.Log, r tiered.Range, doubted []kafka.Offset) (*outlook, error) {
+func (m *Manager) lookAtLosses(ctx context.Context, log *storage.Log, r tieredmsg.Range, doubted []kafka.Offset) (*outlook, error) {
 	id := partitionOf(log.Partition(), log.TopicID())
 	if err := m.shardOf(id).sync(ctx, 0); err != nil {
 		return nil, err
@@ -115,20 +116,20 @@ func (k *outlook) readable() []tiered.Span {
 }
 
 // touching joins spans, and returns those that overlap a range.
-func touching(spans []tiered.Span, r tiered.Range) (out []tiered.Range) {
+func touching(spans []tiered.Span, r tieredmsg.Range) (out []tieredmsg.Range) {
 	for _, p := range slices.SortedFunc(slices.Values(spans), func(a, b tiered.Span) int { return cmp.Compare(a.From, b.From) }) {
 		if n := len(out); n > 0 && p.From <= out[n-1].Last+1 {
 			out[n-1].Last = max(out[n-1].Last, p.End-1)
 		} else {
-			out = append(out, tiered.Range{First: p.From, Last: p.End - 1})
+			out = append(out, tieredmsg.Range{First: p.From, Last: p.End - 1})
 		}
 	}
-	return slices.DeleteFunc(out, func(o tiered.Range) bool { return !o.Overlaps(r) })
+	return slices.DeleteFunc(out, func(o tieredmsg.Range) bool { return !o.Overlaps(r) })
 }
 
 // standInFor ends the transactions that are open before a lost range, unless they are known to go
 // on after it. A copy of the log would otherwise give them the outcome of the next transaction.
-func (m *Manager) standInFor(ctx context.Context, k *outlook, lost tiered.Range) (s *standIn, guessed []tiered.Transaction, err error) {
+func (m *Manager) standInFor(ctx context.Context, k *outlook, lost tieredmsg.Range) (s *standIn, guessed []tieredmsg.Transaction, err error) {
 	end := lost.Last + 1
 	s = &standIn{from: lost.First, history: tiered.History{Epochs: k.epochs.Epochs, End: end}, timestamp: m.timestampOf(k, lost)}
 	if _, ok := s.history.At(s.from); !ok {
@@ -164,7 +165,7 @@ func (m *Manager) standInFor(ctx context.Context, k *outlook, lost tiered.Range)
 		default:
 			s.commits = append(s.commits, p)
 			if !complete {
-				guessed = append(guessed, tiered.Transaction{Producer: p.ProducerID, First: p.TxnFirstOffset})
+				guessed = append(guessed, tieredmsg.Transaction{Producer: p.ProducerID, First: p.TxnFirstOffset})
 			}
 		}
 		s.producers[i].TxnFirstOffset = kafka.NoOffset
@@ -176,7 +177,7 @@ func (m *Manager) standInFor(ctx context.Context, k *outlook, lost tiered.Range)
 }
 
 // abortedWithin returns what is left of the transaction indexes of a lost range.
-func (m *Manager) abortedWithin(ctx context.Context, k *outlook, lost tiered.Range) (all []logfile.AbortedEntry, complete bool) {
+func (m *Manager) abortedWithin(ctx context.Context, k *outlook, lost tieredmsg.Range) (all []logfile.AbortedEntry, complete bool) {
 	complete = k.Covered(lost.First) > lost.Last
 	for _, p := range k.served().Within(lost.First, lost.Last+1) {
 		entries, err := m.source.aborted(ctx, p.Segment)
@@ -191,7 +192,7 @@ func (m *Manager) abortedWithin(ctx context.Context, k *outlook, lost tiered.Ran
 }
 
 // timestampOf returns a time that lets a stand-in expire with the lost records, or with the next.
-func (m *Manager) timestampOf(k *outlook, lost tiered.Range) int64 {
+func (m *Manager) timestampOf(k *outlook, lost tieredmsg.Range) int64 {
 	if later := k.After(lost.Last); len(later) > 0 {
 		return later[0].MaxTimestamp
 	}

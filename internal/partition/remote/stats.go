@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -153,17 +154,17 @@ func (m *Manager) noteSizes(t *task, k *outlook, obsolete []*tiered.Segment, pen
 }
 
 // Findings returns what is known to be wrong with a replica's remote records.
-func (m *Manager) Findings(r *replica.Replica) tiered.Findings {
+func (m *Manager) Findings(r *replica.Replica) tieredmsg.Findings {
 	f := m.roundFindings(r)
 	m.addEnding(r, &f)
 	return f
 }
 
-func (m *Manager) roundFindings(r *replica.Replica) tiered.Findings {
+func (m *Manager) roundFindings(r *replica.Replica) tieredmsg.Findings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.tasks[r]; t != nil {
-		var f tiered.Findings
+		var f tieredmsg.Findings
 		if t.replica.Log().Tier().On() { // or no round renews them
 			f = t.findings
 		}
@@ -173,7 +174,7 @@ func (m *Manager) roundFindings(r *replica.Replica) tiered.Findings {
 		}
 		return f
 	}
-	return tiered.Findings{}
+	return tieredmsg.Findings{}
 }
 
 func (m *Manager) noteFindings(t *task) {
@@ -181,7 +182,7 @@ func (m *Manager) noteFindings(t *task) {
 	if err != nil {
 		return
 	}
-	f := tiered.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.served().Unreadable(k.Start, k.LocalStart))}
+	f := tieredmsg.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.served().Unreadable(k.Start, k.LocalStart))}
 	if _, leads := t.leading(); leads {
 		f.Unlisted, f.Diverged = tiered.RangesOf(k.Gaps(k.Marks)), tiered.RangesOf(k.Diverged())
 	}

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/tiered"
 )
 
 // Remote answers questions about remote records. It never blocks: until it has an answer, the
@@ -28,9 +28,9 @@ type Remote interface {
 	// returns nil if the replica should copy them from the leader.
 	Prefix(q PrefixQuery) (*storage.Prefix, error)
 	// Findings returns what is known to be wrong with a replica's remote records.
-	Findings(r *Replica) tiered.Findings
+	Findings(r *Replica) tieredmsg.Findings
 	// SkipLost looks for lost remote records, or gives them up.
-	SkipLost(r *Replica, q tiered.Skip) tiered.Loss
+	SkipLost(r *Replica, q tieredmsg.Skip) tieredmsg.Loss
 	// Wake must be called when the settings for tiered storage of a log have changed.
 	Wake()
 }
@@ -109,12 +109,12 @@ func (noRemote) Prefix(q PrefixQuery) (_ *storage.Prefix, err error) {
 	return nil, err
 }
 
-func (noRemote) Findings(*Replica) tiered.Findings { return tiered.Findings{} }
+func (noRemote) Findings(*Replica) tieredmsg.Findings { return tieredmsg.Findings{} }
 
 func (noRemote) Wake() {}
 
-func (noRemote) SkipLost(*Replica, tiered.Skip) tiered.Loss {
-	return tiered.Loss{Error: "it lacks remote.log.storage.system.enable=true"}
+func (noRemote) SkipLost(*Replica, tieredmsg.Skip) tieredmsg.Loss {
+	return tieredmsg.Loss{Error: "it lacks remote.log.storage.system.enable=true"}
 }
 
 // Remote returns the way to remote storage. It is never nil.

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -40,7 +40,7 @@ var errHasRecords = errors.New("its log has records")
 
 // Resume describes a replica, and carries out the order if there is one. It doesn't wait for remote
 // storage.
-func (s *Set) Resume(now time.Time, q tiered.Resume) (a tiered.Resumption) {
+func (s *Set) Resume(now time.Time, q tieredmsg.Resume) (a tieredmsg.Resumption) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	u, err := s.newResumption(now, q)
@@ -61,7 +61,7 @@ func (s *Set) Resume(now time.Time, q tiered.Resume) (a tiered.Resumption) {
 	return a
 }
 
-func (s *Set) newResumption(now time.Time, q tiered.Resume) (*resumption, error) {
+func (s *Set) newResumption(now time.Time, q tieredmsg.Resume) (*resumption, error) {
 	r, err := s.LookupID(q.TopicID, q.Partition)
 	t := s.Image().TopicByID(q.TopicID)
 	if t == nil {
@@ -78,7 +78,7 @@ func (s *Set) newResumption(now time.Time, q tiered.Resume) (*resumption, error)
 	return nil, err
 }
 
-func (u *resumption) run(at tiered.ResumePoint) error {
+func (u *resumption) run(at tieredmsg.ResumePoint) error {
 	if u.replica != nil && hasResumed(u.replica.Log(), at) {
 		return nil
 	}
@@ -104,14 +104,14 @@ func (u *resumption) run(at tiered.ResumePoint) error {
 }
 
 // hasResumed recognizes a repeated order. Retention may have passed all uploaded records since.
-func hasResumed(log *storage.Log, at tiered.ResumePoint) bool {
+func hasResumed(log *storage.Log, at tieredmsg.ResumePoint) bool {
 	epoch, _ := log.EpochAt(at.Last)
 	return log.EndOffset() > at.Last && (epoch == at.LastEpoch || log.LogStartOffset() > at.Last)
 }
 
 func hasRecords(log *storage.Log) bool { return log.LogStartOffset() < log.EndOffset() }
 
-func (u *resumption) check(at tiered.ResumePoint, c *storage.Config) error {
+func (u *resumption) check(at tieredmsg.ResumePoint, c *storage.Config) error {
 	switch p := &u.state; {
 	case at.Start < 0 || at.Last < 0 || at.Start-1 > at.Last:
 		return errors.New("the offsets are impossible")
@@ -133,7 +133,7 @@ func (u *resumption) check(at tiered.ResumePoint, c *storage.Config) error {
 	return nil
 }
 
-func (u *resumption) prefix(at tiered.ResumePoint) (*storage.Prefix, error) {
+func (u *resumption) prefix(at tieredmsg.ResumePoint) (*storage.Prefix, error) {
 	q := PrefixQuery{
 		Partition: u.tp, TopicID: u.topic.ID, At: Position{LeaderEpoch: u.state.LeaderEpoch}, Start: min(at.Start, at.Last),
 		Gone: kafka.OffsetAndEpoch{Offset: at.Last, Epoch: at.LastEpoch}, Uploaded: kafka.OffsetAndEpoch{Offset: kafka.NoOffset},

@@ -30,6 +30,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 // Report is what a replica says about its disk.
@@ -227,7 +228,7 @@ func (v *View) NextEndStep(m Marks, rs Reports, replicas []kafka.BrokerID, epoch
 }
 
 // Unavailable returns the ranges below the local start that the store can't supply.
-func (v *View) Unavailable(m Marks) Ranges {
+func (v *View) Unavailable(m Marks) tieredmsg.Ranges {
 	spans := v.Unreadable(m.Start, m.LocalStart)
 	for from := v.Covered(m.Start); from < m.LocalStart; {
 		end := v.HoleEnd(from, m)

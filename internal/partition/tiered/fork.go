@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 // Fork says whether a segment has records that its partition has lost.
@@ -118,7 +119,7 @@ func (l *Listing) Diverged() (out []Span) {
 
 // Branch is a run of lost records that one log has had.
 type Branch struct {
-	Range
+	tieredmsg.Range
 	Epoch kafka.LeaderEpoch // of the last record
 	Spans []Span            // without gaps or overlaps
 }
@@ -140,7 +141,7 @@ func (h History) Branches(kept []*Segment) (all []Branch, others []*Segment) {
 	slices.SortStableFunc(spans, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
 	for _, p := range outermost(spans) {
 		if n := len(all); n == 0 || p.From > all[n-1].Last+1 {
-			all = append(all, Branch{Range: Range{p.From, p.From - 1}})
+			all = append(all, Branch{Range: tieredmsg.Range{First: p.From, Last: p.From - 1}})
 		}
 		b := &all[len(all)-1]
 		b.Spans = append(b.Spans, Span{p.Segment, b.Last + 1, p.End})

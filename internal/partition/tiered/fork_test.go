@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 func TestForks(t *testing.T) {
@@ -44,8 +45,8 @@ func TestBranches(t *testing.T) {
 	s := []*Segment{kept(0, 10, 0), kept(8, 30, 0), kept(20, 25, 1), kept(20, 40, 2), kept(50, 60, 2)}
 	got, others := History{[]Epoch{{}, {2, 20}}, 60}.Branches(s)
 	want := []Branch{
-		{Range{5, 39}, 2, []Span{{s[0], 5, 10}, {s[1], 10, 20}, {s[3], 20, 40}}},
-		{Range{50, 59}, 2, []Span{{s[4], 50, 60}}},
+		{tieredmsg.Range{First: 5, Last: 39}, 2, []Span{{s[0], 5, 10}, {s[1], 10, 20}, {s[3], 20, 40}}},
+		{tieredmsg.Range{First: 50, Last: 59}, 2, []Span{{s[4], 50, 60}}},
 	}
 	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(others, s[1:3]) {
 		t.Errorf("got %v and %v", got, others)

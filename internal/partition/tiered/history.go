@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 // History has the leader epochs of a log or a segment. A leader writes each offset once in its
@@ -28,7 +29,7 @@ func (h History) At(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 // mayLackEpochsIn returns the runs of damaged offsets in which an unknown epoch may begin, because
 // recovery takes the epochs from the batches. An intact batch of the same epoch after a run proves
 // that none does. damaged must ascend.
-func (h History) mayLackEpochsIn(damaged []Range) (runs []Range) {
+func (h History) mayLackEpochsIn(damaged []tieredmsg.Range) (runs []tieredmsg.Range) {
 	for _, d := range damaged {
 		if n := len(runs); n > 0 && d.First <= runs[n-1].Last+1 {
 			runs[n-1].Last = max(runs[n-1].Last, d.Last)
@@ -36,7 +37,7 @@ func (h History) mayLackEpochsIn(damaged []Range) (runs []Range) {
 			runs = append(runs, d)
 		}
 	}
-	return slices.DeleteFunc(runs, func(r Range) bool {
+	return slices.DeleteFunc(runs, func(r tieredmsg.Range) bool {
 		first, _ := h.At(r.First)
 		next, known := h.At(r.Last + 1)
 		return known && next == first

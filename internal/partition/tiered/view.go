@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 // View says which records of one log are in remote storage. It never changes.
@@ -19,7 +20,7 @@ type View struct {
 	Spans []Span
 	// lasting is like Spans, without the doomed segments.
 	lasting []Span
-	doubted []Range // see History.mayLackEpochsIn
+	doubted []tieredmsg.Range // see History.mayLackEpochsIn
 }
 
 // Span is the part of a finished segment that belongs to a log: the offsets in [From, End). After
@@ -34,7 +35,7 @@ func NewView(l *Listing, h History) *View { return NewViewWithDamage(l, h, nil, 
 
 // NewViewWithDamage is NewView for a log that may have damaged records. It returns old, which may
 // be nil, if that is still right.
-func NewViewWithDamage(l *Listing, h History, damaged []Range, old *View) *View {
+func NewViewWithDamage(l *Listing, h History, damaged []tieredmsg.Range, old *View) *View {
 	doubted := h.mayLackEpochsIn(damaged)
 	h.End = min(h.End, l.end) // appends beyond it change nothing
 	sameHistory := old != nil && old.History.End == h.End && slices.Equal(old.History.Epochs, h.Epochs)
@@ -75,7 +76,7 @@ func (h History) spanOf(s *Segment) Span {
 // has replaced the lost records.
 func (v *View) spanOf(s *Segment) Span {
 	p := v.History.spanOf(s)
-	overlapsLostRecords := func(d Range) bool { return d.First < p.End && d.Last >= s.Fork.From }
+	overlapsLostRecords := func(d tieredmsg.Range) bool { return d.First < p.End && d.Last >= s.Fork.From }
 	if s.Fork.State != NotForked && slices.ContainsFunc(v.doubted, overlapsLostRecords) {
 		p.End = min(p.End, s.Fork.From)
 	}

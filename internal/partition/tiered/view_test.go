@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 )
 
 // upload adds a segment with 10 bytes for each offset, whose newest timestamp is its end. It then
@@ -98,17 +99,17 @@ func TestDamageDoesNotRegainLostRecords(t *testing.T) {
 	var c Catalog
 	upload(&c, 10, 50, 0, CopyFinished)
 	c.Apply(Record{Segment: ForkRecord(viewOf(&c).Segments[0], Fork{ForkKept, 30, 2})})
-	view := func(damaged ...Range) *View {
+	view := func(damaged ...tieredmsg.Range) *View {
 		return NewViewWithDamage(c.List(Partition{}), History{[]Epoch{{}, {2, 50}}, 100}, damaged, nil)
 	}
-	if v := view(Range{20, 24}, Range{25, 49}); v.Covered(10) != 30 || v.NewForks(0, 3) != nil {
+	if v := view(tieredmsg.Range{First: 20, Last: 24}, tieredmsg.Range{First: 25, Last: 49}); v.Covered(10) != 30 || v.NewForks(0, 3) != nil {
 		t.Errorf("the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
 	}
-	if v := view(Range{20, 48}, Range{50, 99}); v.Covered(10) != 50 || len(v.NewForks(0, 3)) != 1 {
+	if v := view(tieredmsg.Range{First: 20, Last: 48}, tieredmsg.Range{First: 50, Last: 99}); v.Covered(10) != 50 || len(v.NewForks(0, 3)) != 1 {
 		t.Errorf("with an intact record at 49, the uploads cover up to %d, and the leader would mark %+v", v.Covered(10), v.NewForks(0, 3))
 	}
 	upload(&c, 30, 56, 2, CopyFinished)
-	if got := view(Range{20, 49}).MissedEpochs(20, 50); !slices.Equal(got, []Epoch{{2, 30}}) {
+	if got := view(tieredmsg.Range{First: 20, Last: 49}).MissedEpochs(20, 50); !slices.Equal(got, []Epoch{{2, 30}}) {
 		t.Errorf("the true upload shows the missed epochs %v", got)
 	}
 }

@@ -1,9 +1,7 @@
-package tiered
+package tieredmsg
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -13,7 +11,8 @@ import (
 type Findings struct {
 	// NoCatalog is set if the broker can't read its partition of the catalogue.
 	NoCatalog bool `json:"noCatalog,omitempty"`
-	// Unlisted and Diverged are View.Gaps and Listing.Diverged. Only the leader reports them.
+	// Unlisted and Diverged are tiered.View.Gaps and tiered.Listing.Diverged. Only the leader
+	// reports them.
 	Unlisted Ranges `json:"unlisted,omitempty"`
 	Diverged Ranges `json:"diverged,omitempty"`
 	// The store lacks the records of OnlyLocal and Missing. This replica has only the former.
@@ -48,21 +47,6 @@ type Ranges []Range
 type Range struct {
 	First kafka.Offset `json:"first"`
 	Last  kafka.Offset `json:"last"`
-}
-
-// maxRanges keeps a response small.
-const maxRanges = 20
-
-// RangesOf joins the spans that touch. If there are many ranges, the last one includes the rest.
-func RangesOf(spans []Span) (out Ranges) {
-	for _, p := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int { return cmp.Compare(a.From, b.From) }) {
-		if n := len(out); n == maxRanges || n > 0 && p.From <= out[n-1].Last+1 {
-			out[n-1].Last = max(out[n-1].Last, p.End-1)
-		} else {
-			out = append(out, Range{p.From, p.End - 1})
-		}
-	}
-	return out
 }
 
 func (rs Ranges) String() string {

@@ -1,4 +1,4 @@
-package tiered
+package tieredmsg
 
 import "github.com/highwater/highwater/internal/kafka"
 
