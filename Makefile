@@ -106,33 +106,33 @@ seeds: ## 20,000 seeds of the simulator, and all of the log's models; about five
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -first $(SEED) -seeds 10000
 	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -first $(SEED) -seeds 500 -losses 200
 	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestFailedSyncs$$|TestMovesWithDeletions$$|TestSalvage$$|TestScenarios$$' -first $(SEED) -seeds 100
-	$(long) ./internal/partition/storage -all-seeds
+	$(long) ./internal/log/storage -all-seeds
 	$(long) ./internal/cluster/controller -run RandomOperations -rapid.seed $(SEED) -rapid.checks 5000
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -first $(SEED) -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
-	$(long) ./internal/sim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
+	$(long) ./internal/sim ./internal/log/storage ./internal/partition/scrub ./internal/partition/repair ./internal/cluster/controller -run Mutant -mutants 200
 	$(long) ./internal/sim/zksim -run Mutant -mutants 1500
 
 ## Faults of nodes, disks, networks and clients (make faults):
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
-	$(long) ./test/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
+	$(long) ./test/faults/chaos -seed $(SEED) -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
 	$(long) ./test/compat/takeover -seed $(SEED) -damageseed $(SEED) -run 'LostKafkaQuorum|Forecast|Random' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under random faults, under each kind, and on modelled hardware, with Kafka as a control; two hours
-	for run in 1 2 3 4; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
-	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
-	for run in 1 2; do $(long) ./test/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -modelled -hints -backup -each-fault 5 || exit; done
+	for run in 1 2 3 4; do $(long) ./test/faults/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -faults 171 || exit; done
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -faults 24 -broker kafka
+	for run in 1 2; do $(long) ./test/faults/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -each-fault 11 || exit; done
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -each-fault 1 -broker kafka
+	for run in 1 2; do $(long) ./test/faults/chaos -seed $$(($(SEED) + run)) -run 'TestHistory$$' -modelled -hints -backup -each-fault 5 || exit; done
 
 rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -first $(SEED) -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -first $(SEED) -seeds 1000
-	$(long) ./test/chaos -seed $(SEED) -run TestAlternation -alternations 20
+	$(long) ./test/faults/chaos -seed $(SEED) -run TestAlternation -alternations 20
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
-	$(long) ./test/chaos -seed $(SEED) -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
 drills: ## the same disasters for Kafka and for Highwater, which must not do worse; a quarter of an hour
 	$(long) ./test/faults/drills -parallel 4 $(ARGS)
@@ -141,25 +141,25 @@ scenarios: ## failures and growth next to the real Kafka; OLDER=binary upgrades 
 	$(long) ./test/faults/scenarios -kafka -older='$(abspath $(OLDER))'
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 40 minutes
-	$(long) ./test/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
-	$(long) ./test/chaos -seed $(SEED) -run 'TestSilentClients$$' -silent-clients 10
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHintedClients$$' -hinted-clusters 5
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestSilentClients$$' -silent-clients 10
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHintedClients$$' -hinted-clusters 5
 	test/peer/install 3.9.0 && test/peer/python 2.10.0 # the matrix runs in a network without a registry
-	$(long) ./test/chaos -run 'TestHintsMatrix$$' -hints-matrix 40s
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -hints -faults 40
+	$(long) ./test/faults/chaos -run 'TestHintsMatrix$$' -hints-matrix 40s
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -hints -faults 40
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
-	$(long) ./test/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestCalm$$' -calm 30m $(ARGS)
 
 sites: ## loses a site, in the simulator and 40 times under load; half an hour
 	$(long) ./internal/sim -run 'TestRacks$$|TestLostSite$$|TestLostBroker$$' -first $(SEED) -seeds 5000
-	$(long) ./test/chaos -seed $(SEED) -run TestLostSite -lost-sites 40
+	$(long) ./test/faults/chaos -seed $(SEED) -run TestLostSite -lost-sites 40
 
 together: ## all features at once: in the simulator, and in the history test with a standby and with S3; an hour
 	$(long) ./internal/sim -run 'TestTogether$$' -first $(SEED) -seeds 2000
 	$(long) ./internal/sim -run 'TestTieredDamage|TestStandbyDamage' -first $(SEED) -seeds 2000
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
 unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
 	$(long) ./test/faults/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
@@ -169,7 +169,7 @@ extremes: ## a million requests with extreme values, and lists of 200,000 elemen
 
 ## Next to Kafka and its old clients (make compat):
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
-	$(long) ./test/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'Mixed|BesideKafka|TestUncleanElection$$' -mixtures -unclean-with-kafka
 	$(long) ./test/compat/takeover -seed $(SEED) -run Compact -compact-all
 
 oldclients: ## clients that Kafka 4 refuses keep running while Highwater replaces Kafka 3.9; three minutes
@@ -201,11 +201,11 @@ tiered: ## tiered storage: the simulator, Kafka with Aiven's plug-in, SeaweedFS,
 	$(long) ./internal/sim -run 'TestTiered$$|TestTieredLoss$$|TestTieredEnding$$|TestMutants/^tiered-' -first $(SEED) -seeds 5000 -mutants 200
 	$(long) ./internal/sim -run TestTieredRecovery -first $(SEED) -seeds 500
 	$(long) ./test/tiered
-	$(long) ./test/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
+	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -tiered -each-fault 3
 
 undelete: ## deletes and restores topics: the simulator, its mutants, and 50 topics that Kafka then serves
 	$(long) ./internal/sim -run 'TestUndelete$$|TestMutants/^undelete-' -first $(SEED) -seeds 5000 -mutants 200
-	$(long) ./test/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
+	$(long) ./test/faults/chaos -run 'TestUndelete$$' -undeleted 50 -mixtures
 
 zookeeper: ## the migration: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
@@ -244,7 +244,7 @@ kubernetes: ## the Helm chart and pods like Strimzi's on a real Kubernetes, unde
 
 ## The whole tree (make general):
 suites: ## all cases and rounds of the suites that the tiers run with -short
-	$(long) -p 1 ./test/chaos ./test/compat/takeover -seed $(SEED)
+	$(long) -p 1 ./test/faults/chaos ./test/compat/takeover -seed $(SEED)
 	$(long) -p 1 ./test/compat/api ./test/faults/scenarios ./test/observe/logs ./test/compat/replay ./test/manual/...
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core

@@ -10,7 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
-	"github.com/highwater/highwater/internal/metadata/timeline"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )

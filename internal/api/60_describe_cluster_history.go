@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/insight/history"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/transport/history"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

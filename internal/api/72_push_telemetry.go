@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/insight/telemetry"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
-	"github.com/highwater/highwater/internal/transport/telemetry"
 )
 
 // PushTelemetry handles API 72.

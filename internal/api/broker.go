@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/insight/isrchanges"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/isrchanges"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota/admission"
-	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

@@ -11,11 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

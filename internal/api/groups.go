@@ -11,10 +11,10 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

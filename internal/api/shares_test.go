@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/share"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -22,7 +23,6 @@ import (
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/share/delivery"
 	"github.com/highwater/highwater/internal/share/sharing"
-	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

@@ -204,12 +204,12 @@ const (
 // exceptions lists the banned imports that a package is nevertheless allowed to use, with the
 // reasons.
 var exceptions = map[string]string{
-	"internal/vfs syscall":              "numbers of errors, to tell a full disk from a broken one",
-	"internal/partition/remote context": "only passed on to the store and the catalogue",
-	"internal/codec sync":               "pools of compressors; a pool's content reaches no result",
-	"internal/partition/tiered context": "only in the signatures of Store",
+	"internal/vfs syscall":           "numbers of errors, to tell a full disk from a broken one",
+	"internal/tiered/remote context": "only passed on to the store and the catalogue",
+	"internal/codec sync":            "pools of compressors; a pool's content reaches no result",
+	"internal/tiered context":        "only in the signatures of Store",
 
-	"internal/partition/readcache context": "only passed on to the store and to waits",
+	"internal/tiered/readcache context": "only passed on to the store and to waits",
 }
 
 // orderMark must be in a comment on the same line as a range over a map, or on the line before it.

@@ -18,18 +18,18 @@ var notStored = []string{
 	// output, and the user's input
 	"cli", "config", "maintenance/clusterview", "maintenance/fsck", "maintenance/safety", "mirror.GroupMove",
 	"mirror.Missing", "mirror.Move", "mirror.OffsetMove", "mirror/mirrorloop.PartitionStatus",
-	"mirror/mirrorloop.Status", "node.Budget", "quota/budget", "vfs/objstore.Access",
+	"mirror/mirrorloop.Status", "node.Budget", "quota/budget", "objstore.Access",
 	// only sent
-	"observe", "metadata/isrchanges", "metadata/timeline", "partition/arrival", "partition/lag",
-	"quota/admission", "transport/activity", "transport/history", "transport/zookeeper",
+	"observe", "insight/isrchanges", "insight/timeline", "insight/arrival", "insight/lag",
+	"quota/admission", "insight/activity", "insight/history", "zookeeper/zookeeper",
 	// only in memory
-	"cluster/migration/zktree.fields", "cluster/migration/zktree.quotaDir",
-	"maintenance/backup/archive.Listed", "partition/aiven.layout", "partition/aiven.sealer",
-	"partition/storage.scrubFile",
+	"zookeeper/zktree.fields", "zookeeper/zktree.quotaDir",
+	"backup/archive.Listed", "tiered/aiven.layout", "tiered/aiven.sealer",
+	"log/storage.scrubFile",
 	// a step between a pinned type and its bytes
-	"mirror.Record", "partition/logfile.resumeHeader", "partition/tiered.Record",
+	"mirror.Record", "log/logfile.resumeHeader", "tiered.Record",
 	// holds a cipher; TestVersion1 and TestBackups read what it has sealed
-	"maintenance/backup/archive.envelope",
+	"backup/archive.envelope",
 	// not part of the product
 	"schema/gen", "sim", "testkit",
 }

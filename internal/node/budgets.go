@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/quota/machine"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 	"github.com/highwater/highwater/internal/transport/server"
 )
 

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/highwater/highwater/internal/metadata/timeline"
+	"github.com/highwater/highwater/internal/insight/timeline"
 )
 
 // changeLines writes the lines of changes in their order, on a goroutine that runs while there are

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/highwater/highwater/internal/metadata/timeline"
+	"github.com/highwater/highwater/internal/insight/timeline"
 )
 
 // If the quorum waits for the log, synctest reports a deadlock.

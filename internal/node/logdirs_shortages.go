@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 

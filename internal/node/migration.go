@@ -7,16 +7,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/cluster/migration/zkbroker"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
-	"github.com/highwater/highwater/internal/cluster/migrationloop"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
-	"github.com/highwater/highwater/internal/transport/zookeeper"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/migrationloop"
+	"github.com/highwater/highwater/internal/zookeeper/zkbroker"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
+	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // migrationSide holds the parts of a controller that takes a cluster over from ZooKeeper.

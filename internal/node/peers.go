@@ -13,11 +13,11 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/addressee"
-	"github.com/highwater/highwater/internal/node/standbyagent"
-	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/standby/standbyagent"
+	"github.com/highwater/highwater/internal/standby/standbyloop"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 

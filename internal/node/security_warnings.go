@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/standby/standbyloop"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

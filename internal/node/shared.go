@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/quota/budget"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // shared is the state that all parts of a node may read. They hold it instead of the Node, and only

@@ -11,21 +11,21 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/controller"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/observe/logging"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/storeconf"
-	"github.com/highwater/highwater/internal/partition/tiered"
-	"github.com/highwater/highwater/internal/partition/tieredloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quota/budget"
+	"github.com/highwater/highwater/internal/standby"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/remote"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
+	"github.com/highwater/highwater/internal/tiered/tieredloop"
 )
 
 // tiers is a broker's tiered storage. The zero value has none, and starts nothing.

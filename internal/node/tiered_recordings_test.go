@@ -16,10 +16,10 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/tiered/tieredtest"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/tiered/tieredtest"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )

@@ -22,10 +22,10 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storeconf"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

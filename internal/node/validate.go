@@ -15,23 +15,23 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/node/assembly"
-	"github.com/highwater/highwater/internal/node/standbyloop"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/observe/otlp"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
-	"github.com/highwater/highwater/internal/transport/zookeeper"
+	"github.com/highwater/highwater/internal/standby/standbyloop"
+	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // refusal is a reason why a node doesn't start.

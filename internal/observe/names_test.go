@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/insight/meter"
 )
 
 func TestProfiles(t *testing.T) {

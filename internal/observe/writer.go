@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/insight/meter"
 )
 
 // Writer writes metrics in Prometheus' text format. A write may wait for the client, so the caller

@@ -20,11 +20,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/partition/cutlog"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/cutlog"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 

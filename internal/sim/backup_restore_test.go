@@ -11,16 +11,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/restore"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/cluster/controller"
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/maintenance/backup/restore"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -36,8 +36,8 @@ func TestRestoreLostSegment(t *testing.T) { sweep(t, 6, restoreWithLostSegment, 
 
 func restoreMutants(caughtBy mutantAdder) {
 	const (
-		decisions = "cluster/standby/restore.go"
-		broker    = "node/standbyagent/restore.go"
+		decisions = "standby/restore.go"
+		broker    = "standby/standbyagent/restore.go"
 	)
 	f := caughtBy(restoreWithFaults)
 	f("expected-end", "a log that has lost its end takes no later batches", broker, "case at.Offset != q.EndOffset:", "case false:")
@@ -47,7 +47,7 @@ func restoreMutants(caughtBy mutantAdder) {
 	f("gap", "an only replica ends before a gap in its unsynced records", "partition/replica/recovery.go", "Role != pair.Restoring", "Role != pair.Unknown")
 
 	f = caughtBy(restoreWithLostSegment)
-	f("given-up", "no records are given up during a restore", "node/standbyagent/repair.go", " || k.state.Role == pair.Restoring", "")
+	f("given-up", "no records are given up during a restore", "standby/standbyagent/repair.go", " || k.state.Role == pair.Restoring", "")
 }
 
 // restoreScript is the script of a restore. It is also the tool's Network and Runtime.

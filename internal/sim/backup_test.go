@@ -8,13 +8,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/capture"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/maintenance/backup/capture"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 )
 
 // TestBackup backs up the applications of TestCut, while the backup, its store and the brokers

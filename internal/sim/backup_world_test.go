@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/vfs/objstore"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/objstore"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 )
 
 // toolRuntime implements backup.Runtime with tasks.

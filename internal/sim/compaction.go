@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/compaction"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/compaction"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

@@ -55,7 +55,7 @@ func TestMutants(t *testing.T) {
 		runs[p.name] = p.run
 	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
-		{"partition/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`},
+		{"log/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`},
 	}, compacted)
 	// Random faults rarely bring these situations about.
 	add("CheckQuorumCountsSelf", "a leader that is being removed needs a majority of the other voters to remain the leader", []mutant.Edit{
@@ -262,7 +262,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
-		{"partition/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
+		{"log/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
 		{"maintenance/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 
@@ -357,17 +357,17 @@ var dataMutants = []mutantOf[func(*DataConfig)]{
 		{"partition/replication/leader.go", `ok && b.Epoch > epoch {`, `ok && b.Epoch > epoch && false {`},
 	}, producersOnly},
 	{"ExpireByDataTime", "a producer expires by the time of its markers, not of its records", []mutant.Edit{
-		{"partition/storage/append.go", `if e, ok := l.producers.Apply(b); ok {`,
+		{"log/storage/append.go", `if e, ok := l.producers.Apply(b); ok {`,
 			`if p := l.producers.Get(b.ProducerID); b.Control && p != nil { b.MarkerTime = p.LastTimestamp }; if e, ok := l.producers.Apply(b); ok {`},
 	}, func(d *DataConfig) { txns(d, 2); d.Late, d.Age = 0.3, 48*time.Hour }},
 	{"RememberOneBatch", "a leader recognizes the last five batches of a producer when they come again", []mutant.Edit{
-		{"partition/producer/state.go", `m.LastSequence == b.LastSequence &&`, `i == p.n-1 && m.LastSequence == b.LastSequence &&`},
+		{"log/producer/state.go", `m.LastSequence == b.LastSequence &&`, `i == p.n-1 && m.LastSequence == b.LastSequence &&`},
 	}, func(d *DataConfig) { d.Idempotent = 2 }},
 	{"Unverified", "a partition takes part in a transaction only if the coordinator says so", []mutant.Edit{
 		{"api/00_produce_verify.go", `codes := codesOf(&v.answer)`, `if v.question.VerifyOnly { return errs }; codes := codesOf(&v.answer)`},
 	}, func(d *DataConfig) { txns(d, 1); d.Late = 0.3 }},
 	{"StaleConsent", "the end of a transaction makes the coordinator's consent void", []mutant.Edit{
-		{"partition/producer/verify.go", `!(b.Control && v.raises && v.epoch == b.ProducerEpoch)`, `!b.Control`},
+		{"log/producer/verify.go", `!(b.Control && v.raises && v.epoch == b.ProducerEpoch)`, `!b.Control`},
 	}, func(d *DataConfig) { txns(d, 1); d.Late = 0.6 }},
 	{"AbortKeepsEpoch", "the producer of a transaction that took too long is fenced", []mutant.Edit{
 		{"coordinator/txn/end.go", `if v := s.version(); v >= 2 {`, `if v := s.version(); false {`},

@@ -15,12 +15,12 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/compaction"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/assembly"
-	"github.com/highwater/highwater/internal/partition/compaction"
-	"github.com/highwater/highwater/internal/partition/remote"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // DataConfig is the configuration that a seed draws for a cluster with partitions, in addition to

@@ -74,7 +74,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 			return ErrSuperseded
 		}
 		if r.unverifiableLocked`, `if r.unverifiableLocked`},
-		{"partition/storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
+		{"log/storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
 	}, churning},
 	{"ResponseOfOtherEpoch", "a follower drops a response from another leader epoch", []mutant.Edit{
 		{"partition/replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
@@ -86,7 +86,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"partition/replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
 	}, stalling},
 	{"KeepEmptyEpoch", "a truncation that removes no record still removes epochs", []mutant.Edit{
-		{"partition/storage/truncate.go", `l.truncateEpochs(end) // this broker`, `nil // this broker`},
+		{"log/storage/truncate.go", `l.truncateEpochs(end) // this broker`, `nil // this broker`},
 	}, churning},
 	{"HighWatermarkBeforeTruncation", "a follower takes the high watermark only when its log no longer diverges", []mutant.Edit{
 		{"partition/fetchloop/copier.go", `c.truncateDiverging(now,`, `if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
@@ -98,7 +98,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"partition/replica/read.go", `err != nil || out.Diverging {`, `err != nil || out.Diverging { _ = r.followerFetched(now, ro.epoch, reader, q, end)`},
 	}, churning},
 	{"KeepTruncatedProducers", "a truncation rebuilds the state of the producers", []mutant.Edit{
-		{"partition/storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},
+		{"log/storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},
 	}, func(c *RaftConfig, d *DataConfig) { churning(c, d); d.Idempotent = 2 }},
 
 	// Reassignments.
@@ -111,10 +111,10 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 
 	// The start of the log, and its readers.
 	{"DeleteUncommitted", "DeleteRecords stops at the high watermark", []mutant.Edit{
-		{"partition/storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
+		{"log/storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
 	}, deleting},
 	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
-		{"partition/storage/retention.go", `:= hw < next`, `:= hw < 0`},
+		{"log/storage/retention.go", `:= hw < next`, `:= hw < 0`},
 	}, deleting},
 	{"RestartKeepsHighWatermark", "a follower that empties its log adjusts its high watermark", []mutant.Edit{
 		{"partition/replica/follow.go", `a.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())`, ``},
@@ -123,28 +123,28 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"partition/replica/follow.go", `|| log.Size() > 0 ||`, `|| true ||`},
 	}, func(c *RaftConfig, d *DataConfig) { deleting(c, d); d.Operations.Retention = false }},
 	{"CleanUncommitted", "the cleaner stops at the high watermark", []mutant.Edit{
-		{"partition/storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
+		{"log/storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
 	}, deleting},
 	{"ReadUncommitted", "consumers read only below the high watermark", []mutant.Edit{
 		{"partition/replica/read.go", `case follower, reader.Uncommitted:`, `case true:`},
 	}, churning},
 	{"ReadHighWatermarkTwice", "a fetch derives the last stable offset from one reading of the high watermark", []mutant.Edit{
-		{"partition/storage/log.go", `return u
+		{"log/storage/log.go", `return u
 	}
 	return hw`, `return u }; return l.hw.Load()`},
 	}, func(_ *RaftConfig, d *DataConfig) { d.Operations = OperationsConfig{}; txns(d, 2) }},
 
 	// Disks.
 	{"AppendAfterError", "a log accepts no records after an I/O error", []mutant.Edit{
-		{"partition/storage/log.go", `l.failure.CompareAndSwap(nil, &wrapped)`, ``},
+		{"log/storage/log.go", `l.failure.CompareAndSwap(nil, &wrapped)`, ``},
 		{"partition/replica/append.go", `r.failLocked(err)
 	return r.offlineErr(r.role.Load().offline)`, `return r.offlineErr(err)`},
 	}, failing},
 	{"CleanMarkAfterError", "a directory with an I/O error gets no clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `if errors.Join(errs...) == nil && d.Corruption() == nil {`, `if true {`},
+		{"log/storage/dir.go", `if errors.Join(errs...) == nil && d.Corruption() == nil {`, `if true {`},
 	}, failing},
 	{"CleanMarkBeforeRecovery", "a broker that stops before its recovery writes no clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `untouched && d.clean &&`, `untouched &&`},
+		{"log/storage/dir.go", `untouched && d.clean &&`, `untouched &&`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		stalling(c, d)
 		c.CrashEvery, c.StopEvery = 2*time.Second, time.Second
@@ -156,7 +156,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 		{"cluster/lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},
 	}, blackouts},
 	{"KeepCleanMark", "a starting broker removes the clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + logfile.CleanShutdownFile)`, `var err error`},
+		{"log/storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + logfile.CleanShutdownFile)`, `var err error`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		wiping(c, d)
 		d.Operations.WipeEvery, c.StopEvery = 0, 2*time.Second

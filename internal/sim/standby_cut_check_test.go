@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/cut"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/record/cut"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // longestLag is how old a simulated standby's knowledge gets while no broker fails.

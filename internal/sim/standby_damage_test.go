@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // TestStandbyDamage adds damage, full disks, empty disks and racks to a switch and a promotion.

@@ -9,22 +9,22 @@ import (
 
 func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	const (
-		next     = "cluster/standby/next.go"
-		handover = "cluster/standby/handover.go"
-		orders   = "cluster/standby/orders.go"
-		history  = "cluster/standby/history.go"
+		next     = "standby/next.go"
+		handover = "standby/handover.go"
+		orders   = "standby/orders.go"
+		history  = "standby/history.go"
 		control  = "cluster/controller/standby.go"
 		leader   = "partition/replica/standby.go"
 		copies   = "partition/replica/standby_copy.go"
-		copier   = "node/standbyagent/copier.go"
-		reports  = "node/standbyagent/reports.go"
+		copier   = "standby/standbyagent/copier.go"
+		reports  = "standby/standbyagent/reports.go"
 		groups   = "coordinator/group/offsets_promotion.go"
 		txns     = "coordinator/txn/promotion.go"
 	)
 	f := caughtBy(onPair((*pairing).rounds))
 	f("version", "a command is for one version of the state", control, "s.Version != p.state().Version", "false")
 	f("state-last", "the state follows the other records", control, "appendConfigs(res.Records, s.WriteValues(img, command.Lists())...)", "append(appendConfigs(nil, s.WriteValues(img, command.Lists())...), res.Records...)")
-	f("local-epochs", "a standby's epochs stay above the source's", "cluster/standby/diff.go", "d.RaiseEpochs = append(d.RaiseEpochs, r)", "")
+	f("local-epochs", "a standby's epochs stay above the source's", "standby/diff.go", "d.RaiseEpochs = append(d.RaiseEpochs, r)", "")
 
 	f = caughtBy(onPair((*pairing).switchOver))
 	f("freeze", "only a primary appends", "partition/replica/append.go", "ro.mode != open", "ro.mode == copying")
@@ -39,7 +39,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("old-ready", "a switch ends with its term", next, "if p.Term > s.Term {", "if false {")
 
 	f = caughtBy(onPair((*pairing).forgetTopic))
-	f("recovered", "recovered metadata deletes no topic", "cluster/standby/diff.go", "!c.Recovered && ", "")
+	f("recovered", "recovered metadata deletes no topic", "standby/diff.go", "!c.Recovered && ", "")
 
 	f = caughtBy(onPair((*pairing).showOldMetadata))
 	f("old-metadata", "older metadata of the source is ignored", next, "v.Peer.MinMetadataOffset < s.CopiedMetadataOffset", "false", mutant.Edit{history, "return OlderHistory", "return SameHistory"})
@@ -53,7 +53,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("release-step", "a primary that doesn't wait takes new epochs", orders, "switchStep + kafka.LeaderEpoch(id[15])", "0")
 	f("registration", "a registration that spans batches is no fork", control, "int64(len(before))", "0")
 	f("start", "a primary waits for its peer after a start", next, "vouched != s.Term", "false")
-	f("one-broker", "a single broker's start doesn't wait", "node/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
+	f("one-broker", "a single broker's start doesn't wait", "standby/standbyagent/watch.go", "a.askOwnBrokers(&k)", "")
 	f("release", "promote ends that wait", control, "s.ConfirmedOffset = p.c.next", "")
 
 	f = caughtBy(onPair((*pairing).electUncleanly))
@@ -68,7 +68,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("all-replicas", "that must reach all replicas", next, "r.Rewound && r.FullyCommitted && (r.FullISR || !needsAll(r, f))", "r.Rewound")
 
 	f = caughtBy(onPair((*pairing).hurryTombstone))
-	f("former-retention", "even if a lower delete.retention.ms was taken back", "cluster/standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
+	f("former-retention", "even if a lower delete.retention.ms was taken back", "standby/tombstones.go", "min(kept, inherited, f.Lowest)", "kept")
 
 	f = caughtBy(onPair((*pairing).detach))
 	f("filling", "promote refuses a copy that was never complete", orders, "s.CopyIncomplete && ", "false && ")
@@ -84,8 +84,8 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("producer-ids", "each term has its own producer IDs", control, "s.FirstProducerID > max(img.NextProducerID(), 0)", "false")
 	f("abort", "a promotion aborts open transactions", leader, "p.Promotion.FirstProducerID, &ro", "p.Promotion.FirstProducerID, nil")
 	f("gap", "a producer goes on after lost batches", "partition/replica/append.go", "Fork: ro.fork", "Fork: 0")
-	f("one-gap", "but only once", "partition/producer/promotion.go", "p.batches[p.n-1].LastOffset >= fork", "fork == 0")
-	f("oldest-first", "and only with its oldest batch", "partition/producer/promotion.go", "return errRepeat", "return nil")
+	f("one-gap", "but only once", "log/producer/promotion.go", "p.batches[p.n-1].LastOffset >= fork", "fork == 0")
+	f("oldest-first", "and only with its oldest batch", "log/producer/promotion.go", "return errRepeat", "return nil")
 	f("outranked", "a broker that hears of a later term stops at once", next, "replaced := seen > s.Term", "replaced := false")
 	f("hold", "a fenced cluster doesn't compact", leader, "role == pair.Fenced", "false")
 	f("fork", "a return begins at the receipt's forks", orders, "c.Rewinds = p.rewinds()", "")
@@ -95,10 +95,10 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("filling-disk", "or becomes full", "partition/replica/kept.go", "t.Deleted = storage.NeverGivenUp", "")
 
 	const (
-		find    = "record/cut/find.go"
-		review  = "record/cut/review.go"
+		find    = "log/cut/find.go"
+		review  = "log/cut/review.go"
 		rewrite = "partition/replica/standby_cut.go"
-		claims  = "node/standbyagent/claims.go"
+		claims  = "standby/standbyagent/claims.go"
 	)
 	f = caughtBy(onCutPair((*cutScript).giveUp))
 	f("cut-given-up", "X5: a log that is given up gets its records back", leader, "r.appendRestLocked(now, p, ro.epoch)", "")
@@ -114,20 +114,20 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("cut-clocks", "X4: times are those of the source", claims, "x.complete + c.skew.Min, ", "x.complete, ")
 	f("cut-rest", "X1: a leader appends what it has only saved, and cuts that too", rewrite, "rest, err := files.Rest()\n\tif err", "rest, err := \"\", error(nil)\n\tif err")
 	f("cut-saved", "X6: the file has whole transactions", rewrite, "edit.From, edit.Aborts)", "edit.From, func(record.Batch) bool { return false })")
-	f("cut-cleaner", "X7: the cleaner stays behind the cut", "partition/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
+	f("cut-cleaner", "X7: the cleaner stays behind the cut", "log/storage/clean_range.go", "if c.HoldCleaner {", "if false {")
 	f("cut-start", "X7: so does the log start", claims, "start = min(x.claim.start, source)", "start = source")
 	f("cut-epoch", "X8: rewritten batches get a new epoch", rewrite, "record.Batch(pending[len(pending)-len(b):]).SetPartitionLeaderEpoch(epoch)", "")
 
 	const (
-		positions  = "partition/cutlog/positions.go"
-		deletions  = "cluster/standby/deletions.go"
-		incomplete = "cluster/standby/incomplete.go"
+		positions  = "log/cutlog/positions.go"
+		deletions  = "standby/deletions.go"
+		incomplete = "standby/incomplete.go"
 	)
 	f("reset-group", "X9: a lower position stays", positions, "case x.commit != nil && x.offset < old.offset:", "case false:")
 	f("new-group", "X9: a group keeps a position", positions, "restarts := x.offset >= 0 && old.offset < start", "restarts := false")
 	f("first-commit", "X9: a group's first commit may be ahead of its output", positions, "p.replace(b, x, start, old)", "p.replace(b, x, x.offset, old)")
-	f("group-start", "X9: a new group begins within the log", "cluster/standby/promotion.go", "c.Starts = v.starts(c.deletions)", "")
-	f("named-groups", "X9: the receipt names the groups", "cluster/standby/promotion.go", "setOf(c.nameGroups(v))", "setOf(nil)")
+	f("group-start", "X9: a new group begins within the log", "standby/promotion.go", "c.Starts = v.starts(c.deletions)", "")
+	f("named-groups", "X9: the receipt names the groups", "standby/promotion.go", "setOf(c.nameGroups(v))", "setOf(nil)")
 	f("deleted-before", "X10: a deletion before the cut is applied", leader, "err = r.applyDeletionsLocked(p)", "")
 	f("deleted-after", "X10: a later one is not", deletions, "d.ObservedAt <= until", "true")
 	f("deleted-named", "X10: it is named instead", deletions, "i == len(h.Deletions)-1", "i < 0")
@@ -164,7 +164,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("frozen-reports", "a leader must know of the freeze", reports, "r.FullyCommitted, r.ISRCaughtUp, r.MayLackTombstones, r.NeedsNewCopy = false, false, false, false", "")
 	f("committed", "these ends must be settled", "partition/replica/standby_copy.go", "s.ISRCaughtUp && l.HighWatermark() == end && !s.BelowMinISR", "true")
 	f("last-metadata", "the last metadata is copied before a switch", next, "s.CopiedMetadataOffset == 0 || !d.Empty()", "s.CopiedMetadataOffset == 0 || !d.Empty() && !v.NeedsPeerReports()")
-	f("current", "only the peer's controller confirms the term", "node/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
+	f("current", "only the peer's controller confirms the term", "standby/standbyagent/answer.go", "state, err = a.command(&standby.Command{})", "")
 	f("known-fork", "records below a known fork are not saved", copies, "s.MayHaveDivergedAt > s.CaughtUpAt && ", "")
 	f("fork-in-log", "the primary's log shows a fork that the receipt lacks", orders, "r.ForkInLog != nil", "false")
 	f("deleted-fork", "unless it was deleted there", reports, "end != 0 && end <= s.Log().LogStartOffset()", "false")
@@ -184,13 +184,13 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("hole-in-only-copy", "also with one replica", "partition/replica/incomplete.go", "Role == pair.Standby ||", "Role == pair.Unknown ||")
 	f("hole-in-table", "or copies the whole partition again", next, "r.NeedsNewCopy && v.allOnline(r)", "false")
 	f("old-gap", "records that were given up earlier come back from the primary", "partition/scrub/repairer.go", "r.searchGaps()", "")
-	f("skipped-gap", "also inside a segment", "partition/storage/scan_gaps.go", "b.AfterGap() && !b.AfterDamage {", "false {")
-	f("other-source", "a first copy trusts the gaps of only one leader", "cluster/standby/tombstones.go", "g.LeaderEpochs == e.emptyUnder", "true")
+	f("skipped-gap", "also inside a segment", "log/storage/scan_gaps.go", "b.AfterGap() && !b.AfterDamage {", "false {")
+	f("other-source", "a first copy trusts the gaps of only one leader", "standby/tombstones.go", "g.LeaderEpochs == e.emptyUnder", "true")
 	f("former-table", "a gap counts under any cleanup.policy", copier, "gap := hasGap(", "gap := config.Compact && hasGap(")
 	f("former-policy", "a rejoin copies a topic again that was compacted after the fork", orders, "|| wasCompacted(", "|| false && wasCompacted(")
 	f("short-log", "a restarted standby compares the logs again", handover, "v.State.ReadyEndOffsetSum == 0", "true")
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
-	f("await-kept", "a revival waits for the broker with the only copy", "cluster/standby/kept.go", "s.Missing || f.AtLeast", "f.AtLeast")
+	f("await-kept", "a revival waits for the broker with the only copy", "standby/kept.go", "s.Missing || f.AtLeast", "f.AtLeast")
 	f("restored-epoch", "a restored topic has epochs that the other cluster never had", "cluster/controller/kept.go", "k.c.pairing.state().FirstLeaderEpoch+1", "0")
 	f("revived-for-good", "a revived only copy is saved before it is emptied", control, "entry.AtLeast == kept.ForGood", "false")
 	f("kept-deletion", "a deletion of records outlasts that of their topic", next, "c.Deletions = v.changedDeletions()", "")

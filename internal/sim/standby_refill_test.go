@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -20,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // TestStandbyRefill loses the primary soon after an undelete, or after the loss of an only replica.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // pause waits until both clusters have the same records, and no client writes.

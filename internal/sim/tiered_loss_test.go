@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 // TestTieredLoss adds a store that loses objects to the faults of TestTiered, and always has
@@ -336,21 +336,21 @@ func (m *tiering) loseEntries() {
 
 func tieredLossMutants(caughtBy mutantAdder) {
 	const (
-		confirm   = "partition/remote/confirm.go"
-		missing   = "partition/remote/missing.go"
-		retention = "partition/tiered/retention.go"
+		confirm   = "tiered/remote/confirm.go"
+		missing   = "tiered/remote/missing.go"
+		retention = "tiered/retention.go"
 	)
 	f := caughtBy(tieredEnding((*tiering).loseConfirmed))
 	f("final", "an upload is verified again before the local copy goes", confirm, "down && !a.at", "(down || true) && !a.at")
-	f("again", "a missing segment is uploaded again", "partition/remote/upload.go", "len(lost) > 0 &&", "false &&")
+	f("again", "a missing segment is uploaded again", "tiered/remote/upload.go", "len(lost) > 0 &&", "false &&")
 	f("other-upload", "a reader turns to the other upload", missing, "m.setMissing(seg, true)\n\t\treturn", "return")
 
 	f = caughtBy(tieredEnding((*tiering).loseAllButFollower))
 	f("follower-uploads", "a follower replaces a missing segment", missing, "return leads ||", "return leads || false &&")
-	f("replacement", "a replacement isn't taken for abandoned", "partition/remote/delete.go", "m.withoutReplacements(ctx, k, obsolete)", "obsolete")
+	f("replacement", "a replacement isn't taken for abandoned", "tiered/remote/delete.go", "m.withoutReplacements(ctx, k, obsolete)", "obsolete")
 
 	f = caughtBy(tieredEnding((*tiering).loseBehindFollower))
-	f("skip", "a follower verifies its records before it skips ahead", "partition/remote/prefix.go", "v, r[0], r[1])", "v, r[0], r[0])")
+	f("skip", "a follower verifies its records before it skips ahead", "tiered/remote/prefix.go", "v, r[0], r[1])", "v, r[0], r[0])")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
 	f("own-store", "a follower with another store uploads nothing", missing, "missing.Broker == m.o.ID", "true")
@@ -371,9 +371,9 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f("receipt", "a replica reports the loss of its remote records", "partition/replica/diverged.go", "if uploaded {", "if false {")
 
 	f = caughtBy(tieredEnding((*tiering).uploadWithLaterStart))
-	f("later-start", "a follower skips past a former leader's upload", "partition/remote/prefix.go", "h.Epochs[0].Start > start", "false")
+	f("later-start", "a follower skips past a former leader's upload", "tiered/remote/prefix.go", "h.Epochs[0].Start > start", "false")
 
 	f = caughtBy(tieredEnding((*tiering).loseEntries))
-	f("search", "a search doesn't cross a gap", "partition/remote/search.go", "len(gaps) > 0", "false")
+	f("search", "a search doesn't cross a gap", "tiered/remote/search.go", "len(gaps) > 0", "false")
 	f("unknown-age", "records without an entry don't expire by age", retention, "p.From > start", "false")
 }

@@ -2,16 +2,16 @@ package sim
 
 func tieredMutants(caughtBy mutantAdder) {
 	const (
-		view      = "partition/tiered/view.go"
-		history   = "partition/tiered/history.go"
-		retention = "partition/tiered/retention.go"
-		ending    = "partition/tiered/ending.go"
-		tier      = "partition/storage/tier.go"
-		local     = "partition/storage/tier_upload.go"
-		upload    = "partition/remote/upload.go"
-		sweep     = "partition/remote/sweep.go"
-		prefix    = "partition/remote/prefix.go"
-		read      = "partition/remote/read.go"
+		view      = "tiered/view.go"
+		history   = "tiered/history.go"
+		retention = "tiered/retention.go"
+		ending    = "tiered/ending.go"
+		tier      = "log/storage/tier.go"
+		local     = "log/storage/tier_upload.go"
+		upload    = "tiered/remote/upload.go"
+		sweep     = "tiered/remote/sweep.go"
+		prefix    = "tiered/remote/prefix.go"
+		read      = "tiered/remote/read.go"
 	)
 	tieredRecoveryMutants(caughtBy)
 	tieredOperationMutants(caughtBy)
@@ -22,30 +22,30 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("gap", "uploads count only up to a gap", view, "if p.From > offset {", "if false {")
 	f("lineage", "another leader's records cover nothing", view, "h.commonEnd(s.history())", "min(s.Last+1, h.End)")
 	f("diverged", "a segment counts only as far as the log has it", history, "return end", "return min(o.End, h.End)")
-	f("order", "local records don't expire before remote ones", "partition/storage/retention.go", "if l.Tier().HasRemoteOnly() {", "if false {")
+	f("order", "local records don't expire before remote ones", "log/storage/retention.go", "if l.Tier().HasRemoteOnly() {", "if false {")
 	f("time", "a segment expires with its newest record", retention, "p.MaxTimestamp < now-r.Millis", "p.EventTime < now-r.Millis")
 	f("overlap", "each remote byte counts once", retention, "end, n = p.Start, ", "end, n = p.End-1, ")
-	f("pending", "uploaded bytes don't count as local too", "partition/remote/round.go", "epoch, backlog.Bytes", "epoch, k.log.Size()")
+	f("pending", "uploaded bytes don't count as local too", "tiered/remote/round.go", "epoch, backlog.Bytes", "epoch, k.log.Size()")
 	f("below-start", "a remote segment goes only if it lies below the log start", retention, "s.Last < start &&", "s.Start < start &&")
 	f("replaced", "an unfinished upload stays until it is replaced", retention, " && v.replaced(s, start, localStart)", "")
 	f("abandoned", "an unfinished upload goes once it is replaced", retention, "v.replaced(s, start, localStart)", "false")
 	f("resume", "a deletion is resumed", retention, " || s.State == DeleteStarted", "")
-	f("announce", "the catalogue changes before the objects go", "partition/remote/delete.go", "s.write(ctx, *seg, tiered.DeleteStarted)", "seg, m.o.Store.Delete(ctx, seg)")
+	f("announce", "the catalogue changes before the objects go", "tiered/remote/delete.go", "s.write(ctx, *seg, tiered.DeleteStarted)", "seg, m.o.Store.Delete(ctx, seg)")
 	f("failed", "a failed upload doesn't finish", upload, "cmp.Or(u.unchanged(), err)", "u.unchanged()")
 	f("new-topic", "a sweep waits for current metadata", sweep, "m.o.AwaitMetadata(ctx)", "ctx.Err()")
 	f("lost-epochs", "lost epochs don't raise the log start", tier, "case lost || ", "case false && lost || ")
-	f("move", "a move keeps the log start", "partition/storage/move.go", "if from.Tier().HasRemoteOnly() {", "if false {")
-	f("checksum", "downloaded batches are checked", "partition/remote/source.go", "c.check(b); err", "error(nil); err")
+	f("move", "a move keeps the log start", "log/storage/move.go", "if from.Tier().HasRemoteOnly() {", "if false {")
+	f("checksum", "downloaded batches are checked", "tiered/remote/source.go", "c.check(b); err", "error(nil); err")
 
 	f = caughtBy(tieredEnding((*tiering).abortAcrossTiers))
-	f("snapshot", "a missing snapshot is rebuilt", "partition/storage/snapshots.go", "v.segments[i].Base)", "base)")
+	f("snapshot", "a missing snapshot is rebuilt", "log/storage/snapshots.go", "v.segments[i].Base)", "base)")
 	f("aborted", "an abort may be in a local segment", read, "k.log.Tier().EachAborted(from, add)", "nil")
 	f("producers", "a new follower learns of open transactions", prefix, "ps.Apply(&facts)", "_ = facts")
-	f("carried", "a lost transaction index is noticed", "partition/storage/tier_read.go", "last != nil && *last ==", "true || *last ==")
-	f("first-snapshot", "a lost first snapshot is restored", "partition/storage/snapshots.go", "return err != nil", "return false")
+	f("carried", "a lost transaction index is noticed", "log/storage/tier_read.go", "last != nil && *last ==", "true || *last ==")
+	f("first-snapshot", "a lost first snapshot is restored", "log/storage/snapshots.go", "return err != nil", "return false")
 
 	f = caughtBy(tieredEnding((*tiering).divergeRemotely))
-	f("truncation", "a truncation into remote records begins again", "partition/storage/truncate.go", "offset = start", "")
+	f("truncation", "a truncation into remote records begins again", "log/storage/truncate.go", "offset = start", "")
 
 	f = caughtBy(tieredEnding((*tiering).missDeletion))
 	f("catch-up", "a new leader passes what its predecessor has deleted", retention, "m.Start, v.DeletedEnd()", "m.Start, m.Start")
@@ -68,7 +68,7 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
-	f("found", "a replica looks for an upload itself", "partition/remote/confirm.go", "confirmed && p.From", "(confirmed || true) && p.From")
+	f("found", "a replica looks for an upload itself", "tiered/remote/confirm.go", "confirmed && p.From", "(confirmed || true) && p.From")
 
 	f = caughtBy(tieredEnding((*tiering).reuseOffsets))
 	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")

@@ -11,13 +11,13 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // TestTieredOperations is like TestTieredLoss, but operators also reset a group, delete records,
@@ -277,8 +277,8 @@ func (m *tiering) askLoss(n *raftNode, q tieredmsg.Skip) (loss tieredmsg.Loss) {
 
 func tieredOperationMutants(caughtBy mutantAdder) {
 	f := caughtBy(tieredEnding((*tiering).undeleteWithoutLogs))
-	f("hold", "a leader that lacks uploads takes no writes", "partition/remote/hold.go", "case c.end > 0:", "case false:")
+	f("hold", "a leader that lacks uploads takes no writes", "tiered/remote/hold.go", "case c.end > 0:", "case false:")
 	f("hold-first", "a new leader waits for its comparison", "partition/replica/hold.go", "if !r.knownComplete(p) {", "if false {")
 	f = caughtBy(tieredEnding((*tiering).skipLostObject))
-	f("stand-in", "lost records that were given up can be passed", "partition/remote/skip.go", "err = m.uploadStandIn(ctx, k, s)", "_ = s")
+	f("stand-in", "lost records that were given up can be passed", "tiered/remote/skip.go", "err = m.uploadStandIn(ctx, k, s)", "_ = s")
 }

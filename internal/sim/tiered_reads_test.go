@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/partition/readcache"
-	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/readcache"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // readOptions gives a broker places for only a few chunks and responses.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 // TestTieredRecovery plays highwater tiered after the storm of TestTiered.
@@ -158,8 +158,8 @@ func (m *tiering) resume(at tieredmsg.ResumePoint) {
 
 func tieredRecoveryMutants(caughtBy mutantAdder) {
 	f := caughtBy(runTiered((*tiering).rebuildCatalog))
-	f("partly-local", "a segment is listed again if the leader lacks its first record", "partition/tiered/rebuild.go", "covered >= log.LocalStart", "end >= log.LocalStart")
+	f("partly-local", "a segment is listed again if the leader lacks its first record", "tiered/rebuild.go", "covered >= log.LocalStart", "end >= log.LocalStart")
 	f = caughtBy(runTiered((*tiering).loseAllDisks))
 	f("resume-aborts", "a resumed log ends its open transactions", "partition/replica/resume.go", "p.CurrentTxnFirstOffset < 0", "true")
-	f("resume-stored", "a log doesn't resume after a segment without objects", "partition/tiered/rebuild.go", " || s.Missing", "")
+	f("resume-stored", "a log doesn't resume after a segment without objects", "tiered/rebuild.go", " || s.Missing", "")
 }

@@ -8,11 +8,11 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // remoteTier is the store and the catalogue's topic of a cluster. Both are models. They fail, hang,

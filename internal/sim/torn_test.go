@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/mutant"
@@ -327,7 +327,7 @@ var tornMutants = []smallMutant{
 	{"TornRangeWaits", "a torn range is given up without an operator", mutant.Edit{"partition/repair/loss.go", `q.d.Kind != Corrupt &&`, `q.d.Kind > Torn &&`}, runTears},
 	{"TornVoterVotes", "a voter with a torn log supports only the best log", mutant.Edit{"quorum/raft/torn.go", `if r.torn == nil {`, `if true {`}, tornQuorums["Holder"]},
 	{"TornVoterTrustsOne", "a voter with a torn log waits for all others", mutant.Edit{"quorum/raft/torn.go", `(!heard || compare`, `(heard && compare`}, tornQuorums["Holder"]},
-	{"TornAboveRecoveryPoint", "the recovery point of the metadata log is behind its syncs", mutant.Edit{"partition/storage/recover.go", `case l.whole:`, `case false:`}, tornQuorums["Holder"]},
+	{"TornAboveRecoveryPoint", "the recovery point of the metadata log is behind its syncs", mutant.Edit{"log/storage/recover.go", `case l.whole:`, `case false:`}, tornQuorums["Holder"]},
 }
 
-const tornFile = "partition/storage/torn.go"
+const tornFile = "log/storage/torn.go"

@@ -6,7 +6,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 		topic    = "metadata/kept/topic.go"
 		txns     = "metadata/kept/transactions.go"
 		control  = "cluster/controller/kept.go"
-		logs     = "partition/storage/kept.go"
+		logs     = "log/storage/kept.go"
 		replicas = "partition/replica/kept.go"
 		set      = "partition/replica/apply.go"
 		offsets  = "coordinator/group/offsets_kept.go"
@@ -19,7 +19,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("crashed", "a copy that was kept after a crash may lack its end", replicas, "s.keep(d, l, clean)", "s.keep(d, l, clean || true)")
 	f("complete-first", "a complete copy beats a longer one", plan, " || s.Complete != o.Complete", "")
 	f("lost-files", "a copy that has lost files is not used", logs, "size != about.Bytes", "size < 0")
-	f("restart", "kept logs survive a start", "partition/storage/dir.go", "!d.kept.find(p)", "true")
+	f("restart", "kept logs survive a start", "log/storage/dir.go", "!d.kept.find(p)", "true")
 	f("missed", "a broker that has missed the deletion keeps its log", set, "s.keepFound(d)", "")
 	f("epochs", "the epochs go on", control, "max(t.Epoch, s.LastEpoch+1, k.c.pairing.state().FirstLeaderEpoch+1)", "s.LastEpoch + 1")
 	f("stale", "only the source is in the ISR", control, "[]kafka.BrokerID{s.Broker}", "append([]kafka.BrokerID{s.Broker}, without(replicas, s.Broker)...)")

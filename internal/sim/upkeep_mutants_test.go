@@ -8,7 +8,7 @@ import (
 
 // upkeepMutants break rules of the moves between directories, and of a start after a failed sync.
 func upkeepMutants() []smallMutant {
-	const dir, recovery = "partition/storage/dir.go", "partition/storage/recover.go"
+	const dir, recovery = "log/storage/dir.go", "log/storage/recover.go"
 	moving := func(kinds string) simulation {
 		return losing(kinds, func(_ *RaftConfig, d *DataConfig) {
 			d.Operations.MoveDirEvery, d.Files.SlowCleans = 500*time.Millisecond, true

@@ -22,8 +22,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )

@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/backup/backuploop"
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
-	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/alerttest"
 	"github.com/highwater/highwater/internal/testkit/wait"

@@ -1,3 +1,3 @@
 // Package backups has the commands of highwater backup. They read options, and print. The work is
-// done by the packages below maintenance/backup. Start with command.go.
+// done by the packages below backup. Start with command.go.
 package backups

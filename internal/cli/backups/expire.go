@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 

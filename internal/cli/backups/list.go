@@ -9,10 +9,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/objstore"
 )
 
 const aboutList = `Shows the newest points of a store, and what the last of them lacks. With --at or --point, the list ends at that point.

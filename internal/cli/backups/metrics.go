@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/maintenance/backup"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/observe/logging"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 )
 
 // pointChoice has the options that choose a point.

@@ -7,10 +7,10 @@ import (
 	"io"
 	"math"
 
+	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/backup"
 )
 
 const aboutRestore = `Restores a point into an empty Highwater cluster, with the same offsets, groups and transactions.

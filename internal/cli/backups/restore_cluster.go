@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/restore"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/maintenance/backup/restore"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // clusterRestore is the restore of a whole point into an empty cluster.

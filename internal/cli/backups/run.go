@@ -11,15 +11,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup"
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/backuploop"
+	"github.com/highwater/highwater/internal/backup/capture"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/maintenance/backup"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
-	"github.com/highwater/highwater/internal/maintenance/backup/capture"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/objstore"
 	"github.com/highwater/highwater/internal/observe/logging"
-	"github.com/highwater/highwater/internal/vfs/objstore"
 )
 
 const aboutRun = `Copies a cluster of Highwater or Kafka to a store, and completes a point every minute. It goes on where the last run ended.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/highwater/highwater/internal/maintenance/backup/replay"
+	"github.com/highwater/highwater/internal/backup/replay"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )

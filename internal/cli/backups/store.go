@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/backuploop"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
-	"github.com/highwater/highwater/internal/maintenance/backup/backuploop"
-	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/objstore"
 )
 
 // storeOptions has the options that name a store. All commands take all of them, so that a script

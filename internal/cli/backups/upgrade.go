@@ -1,8 +1,8 @@
 package backups
 
 import (
+	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/maintenance/backup/archive"
 )
 
 const aboutUpgrade = `Gives a store of release 0.5.0 format 2. In it, a lost object costs only its own records, and small objects are merged.

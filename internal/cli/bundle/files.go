@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/node/format"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )

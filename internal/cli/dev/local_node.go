@@ -19,7 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/maintenance/fsck"
-	"github.com/highwater/highwater/internal/partition/aiven"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/tiered/aiven"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/insight/isrchanges"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/metadata/isrchanges"
 )
 
 // isrAnswerTime is how long a frozen broker can delay the output.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 const aboutClients = `Lists who uses a cluster, busiest first. A client is a combination of client id, user and address.

@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
-	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 const aboutLag = `Shows how far each group is behind, when retention reaches it, and why it lags. Changes nothing.

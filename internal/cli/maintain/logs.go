@@ -10,9 +10,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/saved"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // pairStatus returns what highwater standby status shows.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/maintenance/saved"
-	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // findFiles returns the chosen partitions that have saved records below some paths.

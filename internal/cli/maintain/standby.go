@@ -13,8 +13,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client/clientconf"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 const aboutStandby = `Keeps a second cluster with the same topics, offsets, groups and transactions, and moves clients to it. This is a preview.

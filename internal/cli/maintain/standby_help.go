@@ -1,6 +1,6 @@
 package maintain
 
-import "github.com/highwater/highwater/internal/cluster/standby"
+import "github.com/highwater/highwater/internal/standby"
 
 // standbyHelp is the help of one command of highwater standby.
 type standbyHelp struct {

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 func TestKnownLossNeedsEvidence(t *testing.T) {

@@ -14,14 +14,14 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/aiven"
-	"github.com/highwater/highwater/internal/partition/remote"
-	"github.com/highwater/highwater/internal/partition/storeconf"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/standby"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/aiven"
+	"github.com/highwater/highwater/internal/tiered/remote"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 )
 
 const aboutTiered = `Recovers tiered topics from the bucket. Each command shows its plan first.

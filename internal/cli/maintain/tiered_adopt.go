@@ -20,8 +20,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/partition/remote"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // orphan is a topic that has uploads without entries, and that the cluster doesn't know.

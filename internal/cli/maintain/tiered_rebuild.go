@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/tiered"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 // rebuildPlan has the entries to write, and the lines that explain them.

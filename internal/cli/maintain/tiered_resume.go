@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 // resumeTimeout is how long one partition may take. The value is a guess.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/aiven"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/aiven"
 )
 
 // The bucket has the offsets 10 to 29 in two complete segments, and one segment of unknown length.

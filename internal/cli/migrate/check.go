@@ -9,13 +9,13 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
-	"github.com/highwater/highwater/internal/transport/zookeeper"
 	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
+	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 const aboutCheck = `Says what would block a migration from ZooKeeper, and how to begin. Changes nothing.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
 // finding is a text about a broker. Brokers with the same finding share a line.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client/clientconf"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
 const about = `Leads a running cluster from ZooKeeper to KRaft, and back. FILE is a controller's properties file.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/peer"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 const aboutRollback = `Takes the next step back to ZooKeeper, and says which broker to restart with which settings. Repeat it until it ends with status 0.

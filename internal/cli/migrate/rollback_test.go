@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 const aboutStatus = `Shows how far the migration is, what it waits for, and what to do next.

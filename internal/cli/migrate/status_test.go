@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 func TestStatus(t *testing.T) {

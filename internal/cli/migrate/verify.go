@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
 const aboutVerify = `Compares ZooKeeper with the metadata log in a controller's directory, and lists every difference. Changes nothing.

@@ -20,8 +20,8 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/transport/peer"
-	"github.com/highwater/highwater/internal/transport/znode"
-	"github.com/highwater/highwater/internal/transport/zookeeper"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
+	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // world contains the tool's ways to the cluster. Tests have their own.

@@ -18,8 +18,6 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -27,9 +25,11 @@ import (
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/peer"
-	"github.com/highwater/highwater/internal/transport/znode"
-	"github.com/highwater/highwater/internal/transport/znode/znodetest"
-	"github.com/highwater/highwater/internal/transport/zookeeper"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
+	"github.com/highwater/highwater/internal/zookeeper/znode/znodetest"
+	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // These are from the recorded trees.

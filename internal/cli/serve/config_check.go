@@ -19,10 +19,10 @@ import (
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/objstore"
 	"github.com/highwater/highwater/internal/observe/agents"
-	"github.com/highwater/highwater/internal/partition/storeconf"
 	"github.com/highwater/highwater/internal/security/saslconf"
-	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
-	"github.com/highwater/highwater/internal/vfs/awsconf/awstest"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/objstore/awsconf/awstest"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 )
 
 func TestCheckOfAWSProfiles(t *testing.T) {

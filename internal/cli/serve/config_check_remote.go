@@ -12,8 +12,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/partition/storeconf"
-	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/objstore"
+	"github.com/highwater/highwater/internal/tiered/storeconf"
 )
 
 // probeStore reports whether the remote store of a file works, and adds findings about it. None is

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/vfs/objstore"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/objstore"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 )
 
 func TestMistakesOfTieredBrokers(t *testing.T) {

@@ -28,7 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/agents"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
-	"github.com/highwater/highwater/internal/partition/readcache"
+	"github.com/highwater/highwater/internal/tiered/readcache"
 	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"

@@ -8,11 +8,11 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
 )
 

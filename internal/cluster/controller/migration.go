@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 // Migration is the migration from ZooKeeper (KIP-866), as far as it changes the controller's

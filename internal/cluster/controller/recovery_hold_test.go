@@ -3,10 +3,10 @@ package controller
 import (
 	"testing"
 
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 func TestNewHoldIsNotShared(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // A batch may end after any record. The next controller gets another command, and may fail too.

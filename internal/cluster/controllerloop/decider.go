@@ -10,13 +10,13 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/liveness"
-	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
-	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 // Decider runs the active controller, writes its decisions to the log, and holds back each response

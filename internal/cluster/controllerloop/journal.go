@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/timeline"
 )
 
 // Journal logs who has changed what. It reads the committed records itself.

@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
-	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 // Migrate does a job that the migration's Driver has for the controller of an epoch. It calls done

@@ -11,11 +11,11 @@ import (
 
 	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Loop runs this broker's shards of one coordinator. Create it with New, and call Update for each

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/schema"
 )
 

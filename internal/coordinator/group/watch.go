@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
-	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/schema"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/duration"
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // Clients lists who uses a cluster, busiest first.

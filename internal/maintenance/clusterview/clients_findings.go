@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // probeClients returns the three busiest clients of a broker, if that is short of something.

@@ -10,13 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/quota/admission"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/transport/activity"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // OfflineAdvice says what to do about a partition without a leader.

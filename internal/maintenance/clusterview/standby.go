@@ -3,9 +3,9 @@ package clusterview
 import (
 	"errors"
 
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // pairStatus returns nil unless a broker says that its cluster is in a pair.

@@ -5,7 +5,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 )
 
 // link checks a symbolic link in a log directory, and reports whether that is all there is to do.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -287,7 +287,7 @@ func TestFormatDocsComplete(t *testing.T) {
 		}
 	}
 	code := 0
-	for _, dir := range []string{"partition/logfile", "partition/storage", "quorum/raftloop"} {
+	for _, dir := range []string{"log/logfile", "log/storage", "quorum/raftloop"} {
 		files, err := filepath.Glob("../../" + dir + "/format_*.go")
 		if err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

@@ -1,6 +1,6 @@
 package fsck
 
-import "github.com/highwater/highwater/internal/partition/logfile"
+import "github.com/highwater/highwater/internal/log/logfile"
 
 // checkKept reports whether a -delete directory has a kept log, and adds the finding for it.
 func (p *partition) checkKept() bool {

@@ -9,10 +9,10 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/tiered"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/objstore"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs/objstore"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 const catalogTopic = kafka.RemoteLogMetadata

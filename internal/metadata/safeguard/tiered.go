@@ -16,7 +16,7 @@ func IsTiered(image *metadata.Image, topic string) bool {
 }
 
 // EndingLevel says how a broker takes part in the end of a topic's tiering, which
-// partition/tiered/ending.go describes.
+// tiered/ending.go describes.
 type EndingLevel int16
 
 // The levels of extension.TieredEndingFeature.

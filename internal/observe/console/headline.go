@@ -3,8 +3,8 @@ package console
 import (
 	"slices"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // headline says in a sentence whether clients can work.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 const mostClients = 500 // on a page

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 // mostLagging is the number of groups that the overview explains.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/insight/lag"
 )
 
 func TestOverviewNamesLossesFirst(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/highwater/highwater/internal/transport/history"
+	"github.com/highwater/highwater/internal/insight/history"
 )
 
 func TestJoinedLines(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/describe"
-	"github.com/highwater/highwater/internal/cluster/standby"
+	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // standbyPage is highwater standby status.

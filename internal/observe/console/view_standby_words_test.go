@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 func TestReword(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 func TestReport(t *testing.T) {

@@ -7,12 +7,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/insight/history"
+	"github.com/highwater/highwater/internal/insight/lag"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/transport/history"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 const quantile = 0.99

@@ -11,10 +11,10 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/lag"
-	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // question goes from one broker to another. Each part is optional.

@@ -3,7 +3,7 @@ package lagloop
 import (
 	"slices"
 
-	"github.com/highwater/highwater/internal/partition/lag"
+	"github.com/highwater/highwater/internal/insight/lag"
 )
 
 // Expiring implements group.Options.Expiring. With the default settings, the commits of a dead

@@ -15,11 +15,11 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/insight/activity"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/lag"
-	"github.com/highwater/highwater/internal/transport/activity"
 )
 
 // perQuestion keeps a question with the longest names of topics below maxQuestionBytes.

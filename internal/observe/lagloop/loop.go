@@ -12,14 +12,14 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/txn"
+	"github.com/highwater/highwater/internal/insight/activity"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/lag"
-	"github.com/highwater/highwater/internal/partition/remote"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/share/sharing"
-	"github.com/highwater/highwater/internal/transport/activity"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 const (

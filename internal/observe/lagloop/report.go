@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 // report judges this broker's groups. visible is nil unless a client asks. Hidden things leave the

@@ -14,8 +14,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/lag"
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/observe"
-	"github.com/highwater/highwater/internal/partition/disk"
-	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/server"
 )
 

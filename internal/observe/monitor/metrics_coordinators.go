@@ -6,8 +6,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/observe"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 var groupEventNames = [group.NumEvents]string{

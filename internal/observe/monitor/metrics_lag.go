@@ -5,8 +5,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/observe"
-	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 // beginLag starts to judge the groups, and returns the function that writes the result. So a scrape

@@ -3,10 +3,10 @@ package monitor
 import (
 	"strconv"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/observe"
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
 )
 
 // Migration holds the sources of a controller's migration from ZooKeeper.

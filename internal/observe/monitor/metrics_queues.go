@@ -1,9 +1,9 @@
 package monitor
 
 import (
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/quota/admission"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // writeQueues writes Kafka's queues between its thread pools. Requests only queue under overload,

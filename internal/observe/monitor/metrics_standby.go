@@ -1,8 +1,8 @@
 package monitor
 
 import (
-	"github.com/highwater/highwater/internal/cluster/standby"
 	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/standby"
 )
 
 // writeStandby writes the metrics of a pair of clusters.

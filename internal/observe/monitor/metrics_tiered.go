@@ -6,7 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/observe"
-	"github.com/highwater/highwater/internal/partition/remote"
+	"github.com/highwater/highwater/internal/tiered/remote"
 )
 
 // writeTiered writes the metrics of tiered storage.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 func TestStatsOfTwoDirectories(t *testing.T) {

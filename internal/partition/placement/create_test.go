@@ -6,8 +6,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // listedIn returns a partition that broker 2 leads, with broker 1 in the ISR.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // Dirs has a broker's log directories. Methods that only ask may be called at any time, and so may

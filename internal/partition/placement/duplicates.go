@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/logmove"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/logmove"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // Two log directories can contain a log of the same partition. If a power failure between the two

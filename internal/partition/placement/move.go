@@ -7,7 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // Target returns the directory at path if a replica of tp may be moved there. Otherwise the error

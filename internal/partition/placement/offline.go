@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // MarkBroken records that a partition's files failed their check.

@@ -13,8 +13,8 @@ import (
 	"errors"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // SetAsideStrays sets aside the logs in d that the metadata doesn't give this broker, except those

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 func TestSetAsideStrays(t *testing.T) {

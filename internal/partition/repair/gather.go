@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/log/border"
 )
 
 // gathered describes the batches that any replicas have of a range.

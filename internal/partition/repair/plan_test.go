@@ -8,7 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 

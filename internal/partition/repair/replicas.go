@@ -2,7 +2,7 @@ package repair
 
 import (
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/log/border"
 )
 
 // Replicas describes a damaged log, and the way to the other replicas of its partition.

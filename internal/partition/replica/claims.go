@@ -12,10 +12,10 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/placement"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 var errNoLog = errors.New("the quorum was recovered, and this broker has no log to report; it copies the partition once another broker leads it")

@@ -2,7 +2,7 @@ package replica
 
 import (
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/log/disk"
 )
 
 // LogDir describes a log directory for DescribeLogDirs.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/placement"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // Dir is a log directory of a Set.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // saveTail saves the records from offset on, which a follower at p is about to truncate, if any of

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 

@@ -23,12 +23,12 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/log/cut"
+	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/record/cut"
 )
 
 // inheritance says which transactions a leader has yet to end. It is immutable.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/candidacy"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // reportLogEnds describes the replicas without a leader for the heartbeats; see

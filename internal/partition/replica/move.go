@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/logmove"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/logmove"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // move is the state of a replica's move to another log directory. It is guarded by Replica.mu. The

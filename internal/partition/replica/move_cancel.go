@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logmove"
+	"github.com/highwater/highwater/internal/log/logmove"
 )
 
 // cancelledMove is a cancelled move whose copy is being compared with the original.

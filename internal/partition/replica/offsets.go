@@ -3,8 +3,8 @@ package replica
 import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // Special timestamps of ListOffsets.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/border"
-	"github.com/highwater/highwater/internal/partition/disk"
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // Reader identifies a reader and determines which records are visible to it.

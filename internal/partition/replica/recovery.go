@@ -2,9 +2,9 @@ package replica
 
 import (
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // MustSkipRecovery reports whether a log that has lost its end since a clean stop must be opened

@@ -3,7 +3,7 @@ package replica
 import (
 	"testing"
 
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // A broker starts without the settings for tiered storage, before its replica has copied its remote

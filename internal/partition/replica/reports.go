@@ -8,10 +8,10 @@ import (
 	"errors"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/partition/placement"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // reporter sends the reports. It takes no locks.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/border"
 	"github.com/highwater/highwater/internal/partition/replication"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"

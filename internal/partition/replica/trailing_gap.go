@@ -8,7 +8,7 @@ package replica
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/border"
+	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/record"
 )
 

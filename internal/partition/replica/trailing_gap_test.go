@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/record"

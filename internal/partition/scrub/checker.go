@@ -11,8 +11,8 @@ import (
 
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // Options configures the Checkers and the Repairer of a broker.
@@ -91,7 +91,7 @@ const (
 )
 
 // minPause makes the check read in bursts, because each wake-up can delay a request. With 10 ms,
-// BenchmarkScrub in test/chaos shows that in the p99 of a produce.
+// BenchmarkScrub in test/faults/chaos shows that in the p99 of a produce.
 const minPause = 250 * time.Millisecond
 
 // NewChecker returns a Checker that goes on where the last process has ended. The logs must be

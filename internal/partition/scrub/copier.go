@@ -12,9 +12,9 @@ import (
 	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/restore"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // A replica that no patch can make whole takes the compacted part of its log from a donor. It

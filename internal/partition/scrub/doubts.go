@@ -3,8 +3,8 @@ package scrub
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // These are how long other replicas wait before a batch whose leader epoch is in doubt. Both are

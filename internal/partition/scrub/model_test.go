@@ -266,20 +266,20 @@ func truncationModel(t testing.TB, seed uint64) error {
 // in TestMutants that it still meets its situation.
 var rareTruncations = []mutant.Mutant{
 	{Seed: 120, Name: "ReplayBeyondEnd", Rule: "a start restores no producer from a batch whose offset lies beyond the log's end", Edits: []mutant.Edit{
-		{"partition/segment/read.go", `if ok && (h.LastOffset() < next ||`, `if false && (h.LastOffset() < next ||`},
-		{"partition/segment/read.go", `base > max(next, from); afterGap {`, `false; afterGap {`},
+		{"log/segment/read.go", `if ok && (h.LastOffset() < next ||`, `if false && (h.LastOffset() < next ||`},
+		{"log/segment/read.go", `base > max(next, from); afterGap {`, `false; afterGap {`},
 	}},
 	{Seed: 630, Name: "ReplayChangedProducer", Rule: "a start restores no producer from a batch with a changed producer id", Edits: []mutant.Edit{
-		{"partition/segment/read.go", `h.Control() || !ps.Get(h.ProducerID()).Expects(h)`, `h.Control()`},
+		{"log/segment/read.go", `h.Control() || !ps.Get(h.ProducerID()).Expects(h)`, `h.Control()`},
 	}},
 	{Seed: 1644, Name: "TrustCleanEnd", Rule: "a clean start without a snapshot notices a raised offset in the last batch", Edits: []mutant.Edit{
-		{"partition/storage/recover.go", `if end > named && end != l.recoveryPoint &&`, `if false &&`},
+		{"log/storage/recover.go", `if end > named && end != l.recoveryPoint &&`, `if false &&`},
 	}},
 	{Seed: 13056, Name: "ReplayZeros", Rule: "zeros don't make a marker look like an old message", Edits: []mutant.Edit{
-		{"partition/segment/read.go", ` && h.Magic() >= 2 { // zeros`, ` { // zeros`},
+		{"log/segment/read.go", ` && h.Magic() >= 2 { // zeros`, ` { // zeros`},
 	}},
 	{Seed: 497, Name: "TruncateAtDamagedStart", Rule: "a truncation at the damaged first batch of a segment waits for the check", Edits: []mutant.Edit{
-		{"partition/storage/truncate_damaged.go", `if offset < s.Base ||`, `if offset <= s.Base ||`},
+		{"log/storage/truncate_damaged.go", `if offset < s.Base ||`, `if offset <= s.Base ||`},
 	}},
 }
 
@@ -496,75 +496,75 @@ func TestMutants(t *testing.T) {
 	var all []mutant.Mutant
 	runs := map[string]func(testing.TB, uint64) error{}
 	add := func(name, rule string, run func(testing.TB, uint64) error, file, text, instead string) {
-		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"partition/" + file, text, instead}}}), run
+		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{file, text, instead}}}), run
 	}
-	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `r.contradictsEpochs(b)`, `false`)
-	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
-	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/gather.go", `err == nil && same.holds():`, `err == nil:`)
-	add("PatchLessCompacted", "below the border, a complete range needs proof", compactedModel, "repair/plan.go", `(q.dense || sameDigest || sameSize)`, `(true || sameDigest || sameSize)`)
-	add("ReadOnce", "both readings must be equal", sourceCase("a clean during a patch"), "repair/gather.go", `second != first {`, `false && second != first {`)
-	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = slices.`, `_ = slices.`)
-	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(ds)`, `KeepDamaged(nil)`)
+	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "partition/repair/answer.go", `r.contradictsEpochs(b)`, `false`)
+	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "partition/scrub/fetch.go", `err = b.Check()`, `_ = b`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "partition/repair/gather.go", `err == nil && same.holds():`, `err == nil:`)
+	add("PatchLessCompacted", "below the border, a complete range needs proof", compactedModel, "partition/repair/plan.go", `(q.dense || sameDigest || sameSize)`, `(true || sameDigest || sameSize)`)
+	add("ReadOnce", "both readings must be equal", sourceCase("a clean during a patch"), "partition/repair/gather.go", `second != first {`, `false && second != first {`)
+	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "partition/restore/patch.go", `m.out[0].Aborted = slices.`, `_ = slices.`)
+	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "partition/restore/patch.go", `KeepDamaged(ds)`, `KeepDamaged(nil)`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
-	}, "repair/loss.go", `q.d.Kind != Corrupt &&`, ``)
-	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
+	}, "partition/repair/loss.go", `q.d.Kind != Corrupt &&`, ``)
+	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("gap"), "log/storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
-	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
-	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.Health().resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
-	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
-	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
-	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
-	add("FillThinned", "an old gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/scan_gaps.go", `case !b.Full &&`, `case false &&`)
-	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/replacement.go", `w.Aborted = r.Aborted`, `_ = r`)
-	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/replacement.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
-	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "scrub/attempt.go", `d.Kind == segment.Gap && d.First >= s.End`, `false && d.First >= s.End`)
-	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/loss.go", `cmp.Or(q.held.unknown, q.all.err); err != nil {`, `cmp.Or(q.held.unknown, q.all.err); false {`)
-	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `q.d.Kind == OldGap && q.all.transactional`, `false`)
-	add("CopySameGap", "a gap that all replicas have needs no donor", gapCase("nobody has it"), "repair/loss.go", `return q.d.Kind == OldGap && q.all.size == 0`, `return false`)
-	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/scan.go", `want.Size > v.size ||`, ``)
-	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
-	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
-	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/scan.go", `want.Digest != 0 && want.Digest != v.digest`, `false`)
-	add("PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place", movedAndCorruptModel, "restore/patch.go", `&& m.keepListedDigest() {`, `&& false {`)
-	add("PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch", hiddenMarkerModel, "storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`)
-	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
-	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
-	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/list.go", `s.MissingEnd() == nil &&`, ``)
-	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "storage/aborted.go", `begun[0].FirstOffset < to`, `false`)
-	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "storage/recover.go", `l.Health().repairable(err) &&`, `false &&`)
-	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
-	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.scanRemoved(v)`, ``)
-	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.Health().noteRemoved(err)`, ``)
-	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/reopen.go", `short && electable {`, `short && electable && false {`)
+	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "log/storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
+	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "log/storage/append.go", `l.Health().resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
+	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "log/storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
+	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "log/storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
+	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "log/storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
+	add("FillThinned", "an old gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "log/storage/scan_gaps.go", `case !b.Full &&`, `case false &&`)
+	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "partition/restore/replacement.go", `w.Aborted = r.Aborted`, `_ = r`)
+	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "partition/restore/replacement.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
+	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "partition/scrub/attempt.go", `d.Kind == segment.Gap && d.First >= s.End`, `false && d.First >= s.End`)
+	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "partition/repair/loss.go", `cmp.Or(q.held.unknown, q.all.err); err != nil {`, `cmp.Or(q.held.unknown, q.all.err); false {`)
+	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "partition/repair/plan.go", `q.d.Kind == OldGap && q.all.transactional`, `false`)
+	add("CopySameGap", "a gap that all replicas have needs no donor", gapCase("nobody has it"), "partition/repair/loss.go", `return q.d.Kind == OldGap && q.all.size == 0`, `return false`)
+	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "log/storage/scan.go", `want.Size > v.size ||`, ``)
+	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "log/storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
+	add("NeverList", "a sync lists the closed segments", lostFileModel, "log/storage/flush.go", `err = l.list.extend(active.Base)`, ``)
+	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "log/storage/scan.go", `want.Digest != 0 && want.Digest != v.digest`, `false`)
+	add("PatchHidesMove", "a segment with a moved batch keeps its digest when it is patched at another place", movedAndCorruptModel, "partition/restore/patch.go", `&& m.keepListedDigest() {`, `&& false {`)
+	add("PassHiddenMarker", "readers wait for a marker that is lost right after a corrupt batch", hiddenMarkerModel, "log/storage/batch_reader.go", `r.hiddenLoss(h); inTxn &&`, `r.hiddenLoss(h); false &&`)
+	add("NoProofByDigest", "the digest proves a patch", digestModel, "partition/repair/gather.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
+	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "log/storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
+	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "log/storage/list.go", `s.MissingEnd() == nil &&`, ``)
+	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "log/storage/aborted.go", `begun[0].FirstOffset < to`, `false`)
+	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "log/storage/recover.go", `l.Health().repairable(err) &&`, `false &&`)
+	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "log/segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
+	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "log/storage/damage.go", `err = h.scanRemoved(v)`, ``)
+	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "log/storage/log.go", `err = l.Health().noteRemoved(err)`, ``)
+	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "partition/replica/reopen.go", `short && electable {`, `short && electable && false {`)
 	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
-	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
-	add("LeadWithoutPatch", "a leader hands over to a source", sourceCase("a leader hands over"), "scrub/attempt.go", `blocksFollowers || needsCopy`, `blocksFollowers && needsCopy`)
-	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "repair/donor.go", `!slices.Contains(q.ISR, id)`, `!slices.Contains(q.Others, id)`)
-	add("CopyFromFollower", "a log that lags takes only its leader as a donor", laggingModel, "repair/donor.go", `q.Lagging &&`, `false &&`)
-	add("CopySameLoss", "a donor without a border needs all answers", sourceCase("a stopped replica may have the file"), "repair/donor.go", `err == nil && !sent {`, `false && !sent {`)
-	add("DropRestoredRecords", "a restored file keeps the records that were given up", sourceCase("the others have the restored record too"), "repair/gather.go", `q.d.Kind == Replaced {`, `false {`)
-	add("CopyEndsInTransaction", "a copy goes on until its transactions have ended", abortAboveCutModel, "restore/copy.go", `len(open) == 0 ||`, `true ||`)
-	add("KeepCleanedOffset", "the cleaner sees a donor's records", staleCleanerModel, "storage/rewrite_repair.go", `err == nil && with.Compacted {`, `false {`)
-	add("DropTombstone", "a cleaner's gap is no loss", sourceCase("the manual's example"), "repair/gather.go", `hasGap && theirs.MayBeCompacted(offset)`, `hasGap && false`)
-	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "scrub/copier.go", `!k.again.SameAs(&k.cursor) {`, `false {`)
-	add("CopyInISR", "a log is set aside only outside the ISR", beginAgainModel, "replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
-	add("CopyBelowMinISR", "the others must meet min.insync.replicas", beginAgainModel, "replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
-	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
-	add("CopyDropsRecords", "a replaced segment with further records stays", copyModel, "restore/copy.go", `!m.changesNothing() {`, `false {`)
-	add("PruneRecords", "an old segment with further records stays", cuts("begin again"), "restore/aside.go", `!holds(l, name) ||`, ``)
-	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `; space.Full() {`, `; false {`)
-	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `now.Before(k.hurry) {`, `false {`)
-	add("CleanBelowNoBorder", "a clean raises the border", cleanPowerCuts, "storage/rewrite.go", `if with.Compacted {`, `if false {`)
-	add("BorderAfterAppend", "a follower writes its border before a gap", followerLearnsModel, "storage/border.go", `if !l.border.outdated() {`, `if true {`)
+	}, "partition/replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
+	add("LeadWithoutPatch", "a leader hands over to a source", sourceCase("a leader hands over"), "partition/scrub/attempt.go", `blocksFollowers || needsCopy`, `blocksFollowers && needsCopy`)
+	add("CopyOutOfSync", "a source is in the ISR", sourceCase("the leader is damaged too"), "partition/repair/donor.go", `!slices.Contains(q.ISR, id)`, `!slices.Contains(q.Others, id)`)
+	add("CopyFromFollower", "a log that lags takes only its leader as a donor", laggingModel, "partition/repair/donor.go", `q.Lagging &&`, `false &&`)
+	add("CopySameLoss", "a donor without a border needs all answers", sourceCase("a stopped replica may have the file"), "partition/repair/donor.go", `err == nil && !sent {`, `false && !sent {`)
+	add("DropRestoredRecords", "a restored file keeps the records that were given up", sourceCase("the others have the restored record too"), "partition/repair/gather.go", `q.d.Kind == Replaced {`, `false {`)
+	add("CopyEndsInTransaction", "a copy goes on until its transactions have ended", abortAboveCutModel, "partition/restore/copy.go", `len(open) == 0 ||`, `true ||`)
+	add("KeepCleanedOffset", "the cleaner sees a donor's records", staleCleanerModel, "log/storage/rewrite_repair.go", `err == nil && with.Compacted {`, `false {`)
+	add("DropTombstone", "a cleaner's gap is no loss", sourceCase("the manual's example"), "partition/repair/gather.go", `hasGap && theirs.MayBeCompacted(offset)`, `hasGap && false`)
+	add("CopyAcrossCleans", "no tombstone expires during a copy", compactedModel, "partition/scrub/copier.go", `!k.again.SameAs(&k.cursor) {`, `false {`)
+	add("CopyInISR", "a log is set aside only outside the ISR", beginAgainModel, "partition/replica/membership.go", `replaceable && (!inELR || barred)`, `!inELR || barred`)
+	add("CopyBelowMinISR", "the others must meet min.insync.replicas", beginAgainModel, "partition/replica/membership.go", `others >= minISR`, `others+9 >= minISR`)
+	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "partition/scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
+	add("CopyDropsRecords", "a replaced segment with further records stays", copyModel, "partition/restore/copy.go", `!m.changesNothing() {`, `false {`)
+	add("PruneRecords", "an old segment with further records stays", cuts("begin again"), "partition/restore/aside.go", `!holds(l, name) ||`, ``)
+	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "partition/restore/copy.go", `; space.Full() {`, `; false {`)
+	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "partition/scrub/copier.go", `now.Before(k.hurry) {`, `false {`)
+	add("CleanBelowNoBorder", "a clean raises the border", cleanPowerCuts, "log/storage/rewrite.go", `if with.Compacted {`, `if false {`)
+	add("BorderAfterAppend", "a follower writes its border before a gap", followerLearnsModel, "log/storage/border.go", `if !l.border.outdated() {`, `if true {`)
 	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "border/border.go", `case from.Sent &&`, `case false &&`)
-	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
-	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
-	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "storage/recover.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
-	add("CopyUnchecked", "a segment with gaps is checked before it is copied", movedBeforeCopyModel, "segment/digest_check.go", `case c.listed == 0:`, `case true:`)
+	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "log/storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
+	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "log/storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
+	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "log/storage/recover.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
+	add("CopyUnchecked", "a segment with gaps is checked before it is copied", movedBeforeCopyModel, "log/segment/digest_check.go", `case c.listed == 0:`, `case true:`)
 	for _, m := range rareTruncations {
 		all, runs[m.Name] = append(all, m), truncationModel
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 

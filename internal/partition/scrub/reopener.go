@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/restore"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // A log that damage has taken offline is opened again. If that fails, or if its history of leader

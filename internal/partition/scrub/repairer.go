@@ -10,10 +10,10 @@ import (
 
 	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // Repairer checks suspected segments and repairs damaged ones, one log at a time.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 

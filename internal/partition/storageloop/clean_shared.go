@@ -8,7 +8,7 @@ package storageloop
 import (
 	"sync"
 
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // CleanersFor returns the number of cleaners for so many cores. They may take a quarter of them.

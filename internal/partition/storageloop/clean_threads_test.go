@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/compaction"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/compaction"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

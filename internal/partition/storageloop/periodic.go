@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // These limits leave most of a volume with 3,000 operations per second to other work.

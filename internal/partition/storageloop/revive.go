@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // Recovered is a log directory whose logs are open, but which is not in service yet.

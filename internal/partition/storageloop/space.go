@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/disk"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/storage"
 )
 
 // SpaceOptions configures a SpaceMonitor.

@@ -3,7 +3,7 @@ package storageloop
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/log/disk"
 )
 
 // writeBack is the goroutine that starts the writeback of appended bytes; see disk.Writeback. Its

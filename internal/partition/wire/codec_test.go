@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )

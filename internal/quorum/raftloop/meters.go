@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Meters measures a Loop by comparing the replica's state after each turn with the one before.

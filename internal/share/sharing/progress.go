@@ -3,8 +3,8 @@ package sharing
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/lag"
 )
 
 // progress follows the start offset of a share partition.

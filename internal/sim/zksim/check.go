@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/sim"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 // check remembers what clients were promised.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 // moment is a point in a migration. Interruptions follow it closely.

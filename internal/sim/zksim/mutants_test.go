@@ -10,11 +10,11 @@ import (
 // TestMutants leaves out one rule at a time, and runs seeds until a check fails.
 func TestMutants(t *testing.T) {
 	const (
-		driver   = "cluster/migration/driver.go"
-		control  = "cluster/migration/zktree/control.go"
-		mirror   = "cluster/migration/zktree/mirror.go"
-		requests = "cluster/migration/zkbroker/requests.go"
-		sender   = "cluster/migration/zkbroker/sender.go"
+		driver   = "zookeeper/migration/driver.go"
+		control  = "zookeeper/zktree/control.go"
+		mirror   = "zookeeper/zktree/mirror.go"
+		requests = "zookeeper/zkbroker/requests.go"
+		sender   = "zookeeper/zkbroker/sender.go"
 		seam     = "cluster/controller/migration.go"
 	)
 	var all []mutant.Mutant

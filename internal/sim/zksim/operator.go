@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
 // patience is how long the operator waits for one thing after the last interruption.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/zktree"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 // quorum is three controllers with one log. A batch is committed some time after it is proposed. An

@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
 )
 
 // zkController is the controller in a broker. Like Kafka's, it has one thread, and a change of

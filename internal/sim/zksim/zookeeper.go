@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highwater/highwater/internal/cluster/migration"
-	"github.com/highwater/highwater/internal/transport/znode"
-	"github.com/highwater/highwater/internal/transport/znode/znodetest"
+	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/znode"
+	"github.com/highwater/highwater/internal/zookeeper/znode/znodetest"
 )
 
 // zooKeeper adds sessions, outages and latency to a Store. The models of Kafka use it directly,

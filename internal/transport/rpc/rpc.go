@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/activity"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/quota/admission"
-	"github.com/highwater/highwater/internal/transport/activity"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Request is a single request. It is pooled, so it must not be referenced after the handler has

@@ -16,9 +16,9 @@ import (
 
 	"github.com/highwater/highwater/internal/transport/rpc"
 
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // TestNoAllocations verifies that small requests don't allocate once the pools are warm.

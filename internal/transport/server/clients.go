@@ -5,8 +5,8 @@ package server
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/transport/activity"
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/insight/activity"
+	"github.com/highwater/highwater/internal/insight/meter"
 )
 
 // clientCounter is a connection's part in the table of clients.

@@ -14,9 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/transport/activity"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

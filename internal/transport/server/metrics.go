@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/insight/meter"
 )
 
 // Metrics contains the counters of one listener. The code that exports them defines their metric

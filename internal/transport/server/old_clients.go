@@ -5,9 +5,9 @@ package server
 import (
 	"fmt"
 
+	"github.com/highwater/highwater/internal/insight/activity"
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/transport/activity"
-	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // outdatedLogin accepts everybody.

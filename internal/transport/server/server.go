@@ -14,11 +14,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 

@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/insight/meter"
 )
 
 const fetchKey = 1

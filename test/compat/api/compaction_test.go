@@ -23,8 +23,8 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/compaction"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/log/compaction"
+	"github.com/highwater/highwater/internal/log/storage"
 	rec "github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/transport/freeport"
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
 	"github.com/highwater/highwater/test/manual"
 	"github.com/highwater/highwater/test/peer"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 )
 
 // TestTieredDivergedGuide elects a replica that lacks uploaded records. Then it follows the runbook

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/vfs/objstore/objstoretest"
+	"github.com/highwater/highwater/internal/objstore/objstoretest"
 )
 
 // TestTieredRecoveryGuides loses the disk with the catalogue, and then the one with the topic.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
-	"github.com/highwater/highwater/internal/metadata/timeline"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"

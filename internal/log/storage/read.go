@@ -1,0 +1,427 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Slice is a byte range in a segment file. The zero Slice is empty.
+type Slice struct {
+	// FirstEntryIncomplete indicates that the first batch is larger than maxBytes and minOneBatch
+	// was false. In that case a fetch of version 3 or later returns no records.
+	FirstEntryIncomplete bool
+
+	by     disk.Reader
+	remote *Downloaded // if it is set, only pos and n are too
+	log    *Log
+	view   *view // list of segments in which seg was found
+	seg    *segment.Segment
+	f      vfs.File
+	pos    int64
+	n      int
+	offset kafka.Offset       // the requested offset
+	first  segment.BatchPlace // the batch containing it
+}
+
+// OlderSegment reports whether offset is in an older segment than end. It returns false if offset
+// is outside the log.
+func (l *Log) OlderSegment(offset, end kafka.Offset) bool {
+	v := l.view.Load()
+	i, j := v.floor(offset), v.floor(end)
+	return i >= 0 && i < j
+}
+
+// BatchStart returns the base offset of the batch containing offset, which must be the offset
+// passed to Read. It returns offset itself if the Slice is empty.
+func (s *Slice) BatchStart(offset kafka.Offset) kafka.Offset {
+	if s.log == nil {
+		return offset
+	}
+	return min(s.first.Base, offset)
+}
+
+// Len returns the number of bytes.
+func (s *Slice) Len() int { return s.n }
+
+// Fd returns the segment file's descriptor and the position of the slice in the file, for sendfile.
+// ok is false if the file has no descriptor.
+func (s *Slice) Fd() (fd uintptr, pos int64, ok bool) {
+	if s.f == nil {
+		return 0, 0, false
+	}
+	fd, ok = s.f.Fd()
+	return fd, s.pos, ok
+}
+
+// Load brings n bytes of the slice into the page cache, so that sendfile needn't wait for the disk.
+// The slice must have a descriptor.
+func (s *Slice) Load(off int64, n int) {
+	stream := s.stream()
+	stream.Load(s.pos+off, s.pos+off+int64(n))
+}
+
+// EnterCall returns a turn for one system call with the descriptor.
+func (s *Slice) EnterCall() admission.Turn { return s.seg.File.EnterCall(s.by) }
+
+// SetReader changes for whom the slice's bytes are read.
+func (s *Slice) SetReader(by disk.Reader) { s.by = by }
+
+func (s *Slice) stream() disk.Stream { return s.seg.File.Stream(s.f, s.by, s.seg.Size()) }
+
+// ReadAt reads from the slice. off is relative to the start of the slice.
+func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
+	if off < 0 || off >= int64(s.n) {
+		return 0, io.EOF
+	}
+	short := int64(len(p)) > int64(s.n)-off
+	if short {
+		p = p[:int64(s.n)-off]
+	}
+	n, err := len(p), error(nil)
+	if s.remote != nil {
+		if err := s.remote.Bytes.View(int(s.pos+off), n, func(b []byte) { copy(p, b) }); err != nil {
+			return 0, err
+		}
+	} else if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
+		stream := s.stream()
+		stream.Load(s.pos+off, s.pos+off+int64(len(p)))
+		n, err = stream.ReadAt(p, s.pos+off)
+	}
+	switch {
+	case err != nil && err != io.EOF:
+		err = s.log.readFailed(err)
+	case err == nil && short:
+		err = io.EOF
+	}
+	return n, err
+}
+
+// Release releases the file and resets the Slice. It does nothing if the Slice is empty.
+func (s *Slice) Release() {
+	if s.f != nil {
+		s.seg.File.Release()
+	} else if s.remote != nil {
+		s.remote.Bytes.Release()
+	}
+	*s = Slice{}
+}
+
+// Read returns the records for a fetch at offset: the batch containing offset and the subsequent
+// batches below end. It returns at most maxBytes. As in Kafka, the last batch may be truncated. If
+// minOneBatch is set, the first batch is complete even if it is larger. An empty Slice means that
+// there is nothing below end yet. The error is OFFSET_OUT_OF_RANGE if offset is below
+// LogStartOffset or above EndOffset, and a *CorruptError if the batch there failed its check. The
+// caller must release the Slice.
+//
+// Reads don't wait for appends. The data they return was complete before the call because bytes
+// below the high watermark never change.
+func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.ReadFor(disk.Consumer, offset, maxBytes, minOneBatch, end)
+}
+
+// ReadFor is Read for any reader.
+func (l *Log) ReadFor(by disk.Reader, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.readCurrent(by, offset, maxBytes, minOneBatch, end, l.missing.skip.Load())
+}
+
+// ReadToCopy is Read for another replica. It never skips missing segments, because that replica
+// would take the gap for one that belongs there.
+func (l *Log) ReadToCopy(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.readCurrent(disk.Upkeep, offset, maxBytes, minOneBatch, end, false)
+}
+
+func (l *Log) readCurrent(by disk.Reader, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
+	for {
+		revision, v := l.generation.Load(), l.view.Load()
+		s, err := l.read(by, v, offset, maxBytes, minOneBatch, end, skipMissing)
+		if err != nil && logfile.IsNotExist(err) && l.view.Load() != v {
+			continue // retention removed the segment in the meantime
+		}
+		if _, corrupt := errors.AsType[*logfile.CorruptError](err); corrupt && l.StableRevision() != revision {
+			continue // a truncation can look like damage
+		}
+		if err != nil && err != ErrRemote {
+			err = l.Health().noteRemoved(err)
+			l.Health().SuspectFile(err)
+			err = l.readFailed(err)
+		}
+		return s, err
+	}
+}
+
+// StableRevision waits for a running truncation, and returns the log's revision. If two calls
+// return the same, nothing was truncated between them.
+func (l *Log) StableRevision() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.generation.Load()
+}
+
+func (l *Log) read(by disk.Reader, v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
+	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.Tier().On() {
+		return l.readBelowLocalStart(offset)
+	}
+	if next := v.active().Next(); offset > next {
+		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments upto %d.", offset, l.partition, next)
+	}
+	if offset >= end {
+		return Slice{}, nil
+	}
+	for i := v.floor(offset); i < len(v.segments); i++ {
+		seg := v.segments[i]
+		next, size := seg.End()
+		if i+1 < len(v.segments) {
+			next = v.segments[i+1].Base
+		}
+		if seg.Base >= end {
+			break
+		}
+		if size == 0 && (seg.Damages() == nil || seg.Absent() && skipMissing) {
+			continue
+		}
+		f, err := seg.File.Use()
+		if err != nil {
+			return Slice{}, fmt.Errorf("read %v: %w", l.partition, err)
+		}
+		s, ok, err := l.readSegment(by, v, seg, f, offset, maxBytes, minOneBatch, end, next, size)
+		if ok && err == nil {
+			return s, nil
+		}
+		seg.File.Release()
+		if err != nil {
+			return Slice{}, err
+		}
+		// Compaction may have removed everything at or after offset from this segment.
+	}
+	return Slice{}, nil
+}
+
+// readBelowLocalStart answers every read below the local start offset.
+func (l *Log) readBelowLocalStart(offset kafka.Offset) (Slice, error) {
+	start := l.start.Load()
+	if offset >= start {
+		return Slice{}, ErrRemote
+	}
+	return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments starting from offset: %d.", offset, l.partition, start)
+}
+
+// readSegment searches one segment for offset. The segment has size bytes and ends before next. ok
+// is false if it doesn't contain offset.
+func (l *Log) readSegment(by disk.Reader, v *view, seg *segment.Segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
+	first, ok, err := seg.Locate(f, offset, size)
+	// locate passes over damage. So look at that afterwards, in case it has only just been found.
+	limit, damaged := seg.Damages().Limit(max(offset, seg.Base), size)
+	if damaged != nil {
+		return Slice{}, false, damaged
+	}
+	gap := border.Span{First: max(offset, seg.Base), End: next}
+	if ok {
+		gap.End = first.Base
+	}
+	// Consumers of a compacted log meet gaps all the time. A copy would keep a wrong one for good.
+	if atGap := !ok || first.Base > offset; err == nil && atGap && (by == disk.Upkeep || !l.mayBeCleaned(offset)) {
+		err = cmp.Or(seg.CheckAround(f, gap.First, next, size), l.checkGapAt(seg, gap))
+	}
+	if err != nil || !ok {
+		return Slice{}, false, err
+	}
+	if end < next {
+		// Return only batches entirely below end. If the high watermark is inside a batch, that
+		// batch isn't visible to readers.
+		stop, ok, err := seg.Locate(f, end, size)
+		if err != nil {
+			return Slice{}, false, err
+		}
+		if ok {
+			limit = min(limit, stop.Pos)
+		}
+	}
+	if first.Pos >= limit {
+		return Slice{}, false, nil
+	}
+	if minOneBatch {
+		maxBytes = max(maxBytes, first.Size)
+	}
+	s := Slice{by: by, log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first, FirstEntryIncomplete: maxBytes < first.Size}
+	s.n = int(min(limit-first.Pos, int64(max(maxBytes, 0))))
+	n, err := seg.Verify(f, by, s.pos, s.pos+int64(s.n), size)
+	if err != nil {
+		return Slice{}, false, err
+	}
+	s.n = int(n)
+	return s, true, nil
+}
+
+// AbortedTxn is a transaction that a read_committed consumer must skip.
+type AbortedTxn struct {
+	ProducerID  kafka.ProducerID
+	FirstOffset kafka.Offset
+}
+
+// AbortedTxns appends to dst the aborted transactions overlapping the records in s. It uses the
+// segments that existed when s was read because the new index of a segment compacted since may lack
+// transactions whose records are still in s.
+func (l *Log) AbortedTxns(dst []AbortedTxn, s *Slice) ([]AbortedTxn, error) {
+	if s.remote != nil {
+		return append(dst, s.remote.Aborted...), nil
+	}
+	if s.seg == nil {
+		return dst, nil
+	}
+	out, err := s.abortedTxns(dst, s.view)
+	if v := l.view.Load(); logfile.IsNotExist(err) && v != s.view {
+		out, err = s.abortedTxns(dst, v) // retention has removed a segment
+	}
+	return out, l.readFailed(err)
+}
+
+func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
+	if err := v.awaitOffsets(s.seg); err != nil {
+		return dst, err
+	}
+	upper, err := s.upperBound(v)
+	if err != nil {
+		return dst, err
+	}
+	if err := s.log.checkAborted(s.by, s.offset, upper); err != nil {
+		return dst, err
+	}
+	// The slice's own segment may no longer be in the list, but its index can still be used.
+	for seg, i := s.seg, v.floor(s.seg.Base); ; i++ {
+		aborted, err := seg.AbortedFrom(s.offset)
+		if err != nil {
+			return dst, err
+		}
+		for _, e := range aborted {
+			if e.FirstOffset < upper {
+				dst = append(dst, AbortedTxn{e.ProducerID, e.FirstOffset})
+			}
+			if e.LastStableOffset >= upper {
+				return dst, nil // all transactions below upper were decided before this marker
+			}
+		}
+		if i < len(v.segments) && v.segments[i] == s.seg {
+			i++
+		}
+		if i == len(v.segments) {
+			return dst, nil
+		}
+		seg = v.segments[i]
+	}
+}
+
+// upperBound returns an offset above all records in s. It may be too high because the exact value
+// would require reading the batches.
+func (s *Slice) upperBound(v *view) (kafka.Offset, error) {
+	bound := v.active().Next()
+	for i := v.floor(s.seg.Base); i < len(v.segments); i++ {
+		if v.segments[i].Base > s.seg.Base {
+			bound = v.segments[i].Base
+			break
+		}
+	}
+	return s.seg.OffsetAfter(s.f, s.pos+int64(s.n), bound)
+}
+
+// Earliest implements ListOffsets with timestamp -2.
+func (l *Log) Earliest() segment.Timestamped {
+	start := l.start.Load()
+	epoch, _ := l.epochs.at(start)
+	return segment.Timestamped{Offset: start, Timestamp: record.NoTimestamp, Epoch: epoch}
+}
+
+// Latest implements ListOffsets with timestamp -1, for a reader that may read up to end: a high
+// watermark, a last stable offset or EndOffset. The result contains the latest epoch.
+func (l *Log) Latest(end kafka.Offset) segment.Timestamped {
+	e, _ := l.epochs.latest()
+	return segment.Timestamped{Offset: end, Timestamp: record.NoTimestamp, Epoch: e.Epoch}
+}
+
+// OffsetForTimestamp returns the first record below end whose timestamp is at or after timestamp
+// (ms). ok is false if there is none. It reads records, so call it only from a goroutine that may
+// block on disk I/O.
+func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t segment.Timestamped, ok bool, err error) {
+	for {
+		v := l.view.Load()
+		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
+		if !logfile.IsNotExist(err) || l.view.Load() == v {
+			l.Health().SuspectFile(err)
+			return t, ok, l.readFailed(err)
+		}
+	}
+}
+
+func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t segment.Timestamped, ok bool, err error) {
+	start := l.start.Load()
+	for i, s := range v.segments {
+		if s.Base >= end {
+			break
+		}
+		if i+1 < len(v.segments) && v.segments[i+1].Base <= start {
+			continue
+		}
+		if s.Size() > 0 {
+			largest, err := s.LargestTimestamp()
+			if err == nil && largest >= timestamp {
+				t, ok, err = s.FindTimestamp(timestamp, start)
+			}
+			if ok || err != nil {
+				return t, ok && t.Offset < end, err
+			}
+		}
+		if d := l.missing.stopsReaders(s); d != nil {
+			return t, false, d.Err() // no index has its timestamps
+		}
+	}
+	return segment.Timestamped{}, false, nil
+}
+
+// OffsetOfMaxTimestamp returns the first record with the largest timestamp. ok is false if there is
+// none.
+func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error) {
+	for {
+		v := l.view.Load()
+		t, ok, err = v.offsetOfMaxTimestamp()
+		if !logfile.IsNotExist(err) || l.view.Load() == v {
+			l.Health().SuspectFile(err)
+			return t, ok, l.readFailed(err)
+		}
+	}
+}
+
+func (v *view) offsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error) {
+	var best *segment.Segment
+	largest := record.NoTimestamp
+	for _, s := range v.segments {
+		if s.Size() == 0 {
+			continue
+		}
+		newest, err := s.MaxTimestamp()
+		if err != nil {
+			return segment.Timestamped{}, false, err
+		}
+		if newest > largest {
+			best, largest = s, newest
+		}
+	}
+	if best == nil {
+		return segment.Timestamped{}, false, nil
+	}
+	x, err := best.CheckedSummary()
+	if err != nil {
+		return segment.Timestamped{}, false, err
+	}
+	return best.FindExactly(x.MaxTimestamp, x.MaxTimestampOffset)
+}

@@ -1,0 +1,906 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/producer"
+	"github.com/highwater/highwater/internal/log/segment"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// After a clean shutdown, opening a log reads only file names, sizes, the two small text files and
+// the producer snapshot at the end. The name of that snapshot is the log end offset. Whatever is
+// missing of these files, or of the indexes, is rebuilt from the log. See also short.go.
+//
+// After an unclean shutdown, everything above the recovery point is read (resume.go). The log is
+// truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
+// the previous one. The segments after that are dropped. Indexes and producer state are rebuilt.
+// Segments below the recovery point are trusted at first, and verified when they are first read
+// (segment.unverified). torn.go has the exception for the last batches that were synced. What
+// recovery keeps above the recovery point may still not be on the disk; see inherited.go.
+
+// openOptions contains what is already known about a log before it is opened.
+type openOptions struct {
+	clean         bool
+	crashed       bool // its process has ended without closing it, so the power may have failed
+	cutWrites     bool // the log is clean, but producers may resend batches that it has
+	recoveryPoint kafka.Offset
+	startOffset   kafka.Offset // from the checkpoint; 0 if it has no entry
+	startListed   bool
+	highWatermark kafka.Offset
+	now           time.Time
+	entries       []fs.DirEntry // directory entries; nil if not listed yet
+	// whole is set if segments are read from the start. It is set for the metadata log, where every
+	// batch matters.
+	whole bool
+}
+
+// opening is a Log that is being opened. It isn't shared with other goroutines yet.
+type opening struct {
+	*Log
+	openOptions
+	segments []*segment.Segment
+	orphans  []string // the indexes without a segment
+	found    Recovery
+
+	hasList           bool
+	stored, unmatched []logfile.ListedSegment           // see readList
+	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
+	scanned           *segment.Segment                  // the last one that scanAtStart has read
+
+	formerEnds  []kafka.Offset // the offsets of the producer snapshots before recovery
+	foundDoubts []EpochDoubt
+	tornTail    *tornTail // nil unless recovery has truncated one
+	fromSaved   bool      // the recovery of the last segment has begun at the resume point
+	epochFell   bool      // recovery has accepted a lower leader epoch after a higher one
+}
+
+// open loads the log from its directory. The caller must hold the Log's lock.
+func (l *opening) open() error {
+	files, err := l.cleanUp()
+	if err != nil {
+		return err
+	}
+	if err := l.loadFiles(files); err != nil {
+		return err
+	}
+	if l.whole {
+		l.crashed = !l.closedAtRecoveryPoint()
+	}
+	if err := l.findLosses(files); err != nil {
+		return err
+	}
+	end, err := l.settleEnd(files)
+	if err != nil {
+		return err
+	}
+	l.checkedTxns.inherited = end
+	l.created, l.jitter = l.now, l.dir.randomJitter(l.config.Load().SegmentJitter)
+	l.view.Store(&view{l.segments})
+	l.epochs.truncateEnd(end)
+	if err := l.settleStart(files, end); err != nil {
+		return err
+	}
+	if err := l.finishEpochs(); err != nil {
+		return err
+	}
+	l.hw.Store(max(l.LocalStartOffset(), min(l.highWatermark, end)))
+	if err := errors.Join(l.trimBorder(), l.settleList()); err != nil {
+		return err
+	}
+	if l.clean {
+		l.recovery.Store(end)
+	} else {
+		l.recovery.Store(min(l.recoveryPoint, end))
+	}
+	l.endFirstCopyLocked()
+	if err := l.settleProducers(end); err != nil {
+		return err
+	}
+	if end > l.recovery.Load() {
+		l.noteWritten(l.now)
+	}
+	if l.whole {
+		return l.forgetCloseLocked()
+	}
+	return nil
+}
+
+// loadFiles finds the segments, and reads the small files that describe them.
+func (l *opening) loadFiles(names []string) error {
+	l.tier.load(names)
+	l.tears.load(names)
+	if err := l.loadFirstCopy(names); err != nil {
+		return err
+	}
+	if err := l.findSegments(names); err != nil {
+		return err
+	}
+	if err := l.loadSmallFiles(names); err != nil {
+		return err
+	}
+	if err := l.readList(names); err != nil {
+		return err
+	}
+	return l.readBorder(names)
+}
+
+// findLosses finds the segments that are missing or differ from the list. Orphaned indexes are
+// evidence, so they are removed only after that is marked.
+func (l *opening) findLosses(names []string) error {
+	if err := l.findMissingSegments(names); err != nil {
+		return err
+	}
+	if err := l.removeOrphans(); err != nil {
+		return err
+	}
+	l.start.Store(l.startOffset)
+	return l.scanUnmatched()
+}
+
+// settleEnd returns the log end offset. Afterwards the log has an active segment that ends there.
+func (l *opening) settleEnd(names []string) (kafka.Offset, error) {
+	end, err := l.findEnd()
+	if err != nil {
+		return 0, err
+	}
+	if err := l.emptyIfBelowStart(end); err != nil {
+		return 0, err
+	}
+	if len(l.segments) == 0 {
+		end = l.startOffset
+		if err := l.beginEmpty(end); err != nil {
+			return 0, err
+		}
+	}
+	if err := l.markMissingEnd(names, end); err != nil {
+		return 0, err
+	}
+	if l.whole {
+		l.tears.keepOnly(func(offset kafka.Offset) bool { return offset == end })
+	}
+	active := l.segments[len(l.segments)-1]
+	active.SetEnd(end, active.Size())
+	return end, nil
+}
+
+// beginEmpty gives a log without segments its first one.
+func (l *opening) beginEmpty(base kafka.Offset) error {
+	// With the old history, the segments below the new one would seem to be missing.
+	l.epochs.clear()
+	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove(), l.border.clear()); err != nil {
+		return err
+	}
+	s, err := l.newSegmentLocked(base, l.now)
+	if err != nil {
+		return err
+	}
+	l.segments = []*segment.Segment{s}
+	return nil
+}
+
+// settleStart sets the log start offset, and lets the leader epoch history begin there.
+func (l *opening) settleStart(names []string, end kafka.Offset) error {
+	start, err := l.findStart(names)
+	if err != nil {
+		return err
+	}
+	l.start.Store(start)
+	// The next start could take such a file as evidence that segments are missing.
+	storedBeginsEarlier := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
+	l.epochs.truncateStart(start)
+	if storedBeginsEarlier && l.isReplica() {
+		if err := l.epochs.write(l.fs, l.path, end); err != nil && !vfs.NoSpace(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// settleProducers removes the stray producer snapshots, and loads the producers at the log end.
+func (l *opening) settleProducers(end kafka.Offset) error {
+	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
+		return err
+	}
+	if err := l.Health().suspendProducersLocked(l.loadProducers(end), l.now); err != nil {
+		return err
+	}
+	l.beginArrivalsLocked(l.now, end)
+	if !l.clean {
+		l.inheritSmallFiles()
+	}
+	return nil
+}
+
+// findEnd returns the end offset. It recovers the log, unless a clean shutdown has left it intact.
+func (l *opening) findEnd() (end kafka.Offset, err error) {
+	end = l.startOffset
+	switch {
+	case len(l.segments) == 0:
+	case l.clean:
+		if s := l.segments[len(l.segments)-1]; s.Size() > 0 {
+			s.SetEnd(s.Base+math.MaxInt32+1, s.Size()) // the actual end isn't known yet
+		}
+		if err = l.restoreIndexes(l.segments); err == nil {
+			end, err = l.cleanEnd(l.segments)
+		}
+		var c *logfile.CorruptError
+		if errors.As(err, &c) {
+			l.found.note("recovering log, because it is damaged although the shutdown was clean", "error", err)
+			l.clean = false
+			end, err = l.recoverSegments()
+		}
+	default:
+		end, err = l.recoverSegments()
+	}
+	return end, err
+}
+
+// emptyIfBelowStart removes all segments if the log ends below its start offset, or if a truncation
+// to such an offset was interrupted.
+func (l *opening) emptyIfBelowStart(end kafka.Offset) error {
+	to, truncating := l.interruptedTruncation(end)
+	if truncating {
+		l.found.note("finishing a truncation below the log start offset", "end", to, "dir", l.path)
+		l.startOffset = to
+	} else if end < l.recoveryPoint && l.tornTail == nil {
+		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
+	}
+	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
+	if endsBeforeStart {
+		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
+	}
+	if truncating || endsBeforeStart {
+		if err := l.removeSegmentsLocked(l.segments, l.now); err != nil {
+			return err
+		}
+		l.segments = nil
+		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findSegments identifies the segments and snapshots among the existing files.
+func (l *opening) findSegments(names []string) error {
+	var segments []*segment.Segment
+	for _, name := range names {
+		base, suffix, ok := logfile.ParseSegmentName(name)
+		if !ok {
+			if strings.HasSuffix(name, logfile.LogSuffix) {
+				l.found.note("ignored file, because its name is not that of a segment", "file", l.path+"/"+name)
+			}
+			continue
+		}
+		switch suffix {
+		case logfile.LogSuffix:
+			st, err := l.fs.Stat(l.path + "/" + name)
+			if logfile.IsNotExist(err) {
+				return logfile.CorruptAt(l.path+"/"+name, -1, "it is a dangling link, or was just removed")
+			}
+			if err != nil {
+				return fmt.Errorf("open segment: %w", err)
+			}
+			if st.Size() > math.MaxInt32 {
+				return logfile.CorruptAt(l.path+"/"+name, -1, "its size of %d bytes exceeds the maximum of a segment, %d", st.Size(), math.MaxInt32)
+			}
+			s := segment.New(l.owner(), base, l.path+"/"+name)
+			s.SetEnd(base, st.Size())
+			segments = append(segments, s)
+		case logfile.SnapshotSuffix:
+			l.snapshots.offsets = append(l.snapshots.offsets, base)
+		}
+	}
+	slices.SortFunc(segments, func(a, b *segment.Segment) int { return cmp.Compare(a.Base, b.Base) })
+	slices.Sort(l.snapshots.offsets)
+	l.formerEnds = slices.Clone(l.snapshots.offsets)
+	for _, name := range names {
+		base, suffix, ok := logfile.ParseSegmentName(name)
+		if !ok || !isIndexSuffix(suffix) {
+			continue
+		}
+		if i, found := findBase(segments, base); found {
+			segments[i].Found(suffix)
+		} else {
+			l.orphans = append(l.orphans, name)
+		}
+	}
+	for i := range segments[:max(len(segments)-1, 0)] {
+		s := segments[i]
+		s.SetEnd(min(segments[i+1].Base, s.Base+math.MaxInt32+1), s.Size())
+	}
+	l.segments = segments
+	return nil
+}
+
+func isIndexSuffix(suffix string) bool {
+	return suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix
+}
+
+// removeOrphans keeps the transaction index of a missing segment, because only that may still know
+// which of its markers were aborts.
+func (l *opening) removeOrphans() error {
+	for _, name := range l.orphans {
+		base, suffix, _ := logfile.ParseSegmentName(name)
+		if i, exists := findBase(l.segments, base); exists && suffix == logfile.TxnIndexSuffix && l.segments[i].Absent() {
+			l.segments[i].Found(suffix)
+			continue
+		}
+		l.found.note("removed index without a segment", "file", l.path+"/"+name)
+		if err := l.fs.Remove(l.path + "/" + name); err != nil && !logfile.IsNotExist(err) {
+			return fmt.Errorf("remove orphaned index: %w", err)
+		}
+		l.namesDirty.Store(true)
+	}
+	return nil
+}
+
+// loadSmallFiles reads partition.metadata and the leader epoch history.
+func (l *opening) loadSmallFiles(names []string) error {
+	if _, found := slices.BinarySearch(names, logfile.PartitionMetadataFile); found {
+		name := l.path + "/" + logfile.PartitionMetadataFile
+		b, err := l.fs.ReadFile(name, logfile.MaxMetaSize)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+		b = bytes.TrimRight(b, "\x00")
+		id, err := logfile.DecodePartitionMetadata(b)
+		if err != nil {
+			if !logfile.BeginsPartitionMetadata(b) {
+				return logfile.Corrupt(name, err)
+			}
+			// A power failure before the first Flush can leave the file empty or truncated. The
+			// owner has the topic id from the metadata.
+			l.found.note("partition.metadata is damaged; taking the topic id from the metadata log", "error", logfile.CorruptAt(name, -1, "%v", err))
+			id = kafka.TopicID{}
+			if err := l.fs.Remove(name); err != nil {
+				return fmt.Errorf("remove %s: %w", name, err)
+			}
+		}
+		l.topicID.Store(&id)
+	}
+	if _, found := slices.BinarySearch(names, logfile.EpochsFile); !found {
+		return l.rebuildEpochs(math.MaxInt64)
+	}
+	name := l.path + "/" + logfile.EpochsFile
+	b, err := l.fs.ReadFile(name, logfile.MaxCheckpointSize)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", name, err)
+	}
+	entries, err := logfile.DecodeEpochs(b)
+	if err == nil && logfile.EndsInsideLine(b) {
+		err = errors.New("its last line is incomplete")
+	}
+	if err != nil {
+		l.found.note("leader epochs are damaged; rebuilding them from the log", "error", logfile.CorruptAt(name, -1, "%v", err))
+		return l.rebuildEpochs(math.MaxInt64)
+	}
+	if len(entries) == 0 {
+		return l.rebuildEpochs(math.MaxInt64) // the file may have been emptied
+	}
+	l.epochs.entries, l.epochs.stored = entries, entries
+	if l.clean || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].Base) {
+		return nil
+	}
+	// The history was written after DeleteRecords, but the new log start wasn't. The records are
+	// back, and a leader needs their epochs to see where a follower diverges.
+	err = l.rebuildEpochs(entries[0].Start)
+	for _, e := range entries {
+		l.epochs.assign(e.Epoch, e.Start)
+	}
+	return err
+}
+
+// cleanEnd returns the end offset of a log closed cleanly. It takes it from the name of the
+// snapshot written on close, if the recovery point confirms that. Otherwise that snapshot may be
+// gone, and the newest one may be older, so cleanEnd reads the last batches.
+func (l *opening) cleanEnd(segments []*segment.Segment) (kafka.Offset, error) {
+	for _, s := range segments {
+		if err := s.CheckTxnIndex(); err != nil {
+			return 0, err
+		}
+	}
+	s := segments[len(segments)-1]
+	if s.Size() == 0 {
+		s.SetEnd(s.Base, 0)
+		return s.Base, nil
+	}
+	named := s.Base
+	if n := len(l.snapshots.offsets); n > 0 && l.snapshots.offsets[n-1] > s.Base && s.Fits(l.snapshots.offsets[n-1]-1) {
+		named = l.snapshots.offsets[n-1]
+	}
+	if named > s.Base && named == l.recoveryPoint {
+		s.SetEnd(named, s.Size())
+		return named, nil
+	}
+	return s.FindEnd(named, func(end kafka.Offset) error {
+		if end > named && end != l.recoveryPoint && l.listed.Load() {
+			// Nothing confirms the offset of the last batch, and no checksum covers it.
+			return logfile.CorruptAt(s.File.Path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+		}
+		return nil
+	})
+}
+
+// recoverSegments recovers the segments starting at the recovery point and drops those after the
+// end of the log, returning the log end offset.
+func (l *opening) recoverSegments() (kafka.Offset, error) {
+	segments := l.segments
+	// If the recovery point is between two segments, the first one may still have been active when
+	// the recovery point was written. In that case its indexes may not be synced, so recover it as
+	// well.
+	first := (&view{segments}).floor(l.recoveryPoint - 1)
+	if err := l.checkSynced(segments[:first]); err != nil {
+		return 0, err
+	}
+	counted := 0
+	remaining := func(n int) { l.dir.SegmentsToRecover.Add(int64(n - counted)); counted = n }
+	defer remaining(0)
+	for i := first; i < len(segments); i++ {
+		remaining(len(segments) - i)
+		endsLog, err := l.recoverUnsynced(i)
+		if err != nil {
+			return 0, err
+		}
+		if endsLog {
+			break
+		}
+	}
+	return l.segments[len(l.segments)-1].Next(), nil
+}
+
+// recoverUnsynced recovers segment i, which may have unsynced batches. The log ends with it if it
+// has a bad tail, or if a hole follows it.
+func (l *opening) recoverUnsynced(i int) (endsLog bool, _ error) {
+	s, later := l.segments[i], l.segments[i+1:]
+	if standsInForLoss := s.Size() == 0 && s.Damages() != nil; standsInForLoss {
+		return false, nil
+	}
+	if emptyActive := len(later) == 0 && s.Size() == 0 && !s.HasTxnIndex(); emptyActive {
+		l.found.Recovered++
+		if err := s.RecoverEmpty(); err != nil {
+			return false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
+		}
+		return true, nil
+	}
+	tailBytes, zeros, err := l.recoverSegment(i, false)
+	if err != nil {
+		return false, err
+	}
+	hole := false
+	if tailBytes == 0 && len(later) > 0 {
+		if hole, err = l.checkGapAfter(s, later); err != nil {
+			return false, err
+		}
+	}
+	if tailBytes == 0 && !hole {
+		return false, nil
+	}
+	nextContinues := len(later) > 0 && s.Next() == later[0].Base
+	if zeros && nextContinues {
+		// The file was preallocated. It was truncated when the segment rolled, but a power failure
+		// undid that.
+		return false, s.TruncateTail()
+	}
+	return true, l.endWith(i, tailBytes, zeros, hole)
+}
+
+// checkSynced restores the indexes of the first segments, whose batches need no recovery.
+func (l *opening) checkSynced(segments []*segment.Segment) error {
+	for _, s := range segments {
+		s.VerifyBelow(math.MaxInt64)
+	}
+	if err := l.restoreIndexes(segments); err != nil {
+		return err
+	}
+	for i, s := range segments {
+		if err := s.CheckTxnIndex(); err != nil {
+			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
+			if _, _, err := l.recoverSegment(i, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkGapAfter reports whether the log must end at a gap between s and the later segments. If
+// records are lost there and the log goes on, it marks them as missing.
+func (l *opening) checkGapAfter(s *segment.Segment, later []*segment.Segment) (hole bool, _ error) {
+	// A power failure can preserve a segment but lose the end of the previous one, exactly at a
+	// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
+	// compacted.
+	next := later[0].Base
+	early := s.Next() < next && next-s.Next() < hugeGap
+	own := early && l.hasList && next > l.list.synced // see list.go
+	unexplained := early && next > l.recoveryPoint && l.neverCleaned(s, next)
+	lost := unexplained && (own || s.Contiguous())
+	hole = lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(later)
+	lacksRecords := lost || own
+	if lacksRecords && !hole && l.isReplica() {
+		s.Expect(logfile.ListedSegment{Size: -1})
+		if err := l.scanAtStart(s); err != nil {
+			return false, err
+		}
+	}
+	return hole, nil
+}
+
+// endWith ends the log after the intact batches of segment i. Later segments are set aside,
+// unless they are all empty.
+func (l *opening) endWith(i int, tailBytes int64, zeros, hole bool) error {
+	s, gone := l.segments[i], l.segments[i+1:]
+	followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
+	if tailBytes > 0 && !zeros {
+		if err := l.keepTail(s, followed); err != nil {
+			return err
+		}
+	}
+	l.found.TruncatedTo = s.Next()
+	l.found.TruncatedBytes += tailBytes
+	l.found.DroppedSegments = len(gone)
+	if hole {
+		missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
+		names, err := l.setAsideLocked(gone)
+		if err != nil {
+			return err
+		}
+		l.found.note("log has a gap; ending it there and setting aside the segments after it",
+			"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.Next(),
+			"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
+	} else if followed {
+		// A power failure can damage a batch and preserve later ones, but so can a single bad
+		// sector. In that case the later segments are the only copy.
+		names, err := l.setAsideLocked(gone)
+		if err != nil {
+			return err
+		}
+		l.found.note("log has a damaged batch; ending it there and setting aside the segments after it",
+			"end", s.Next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
+	} else if len(gone) > 0 {
+		if err := l.removeSegmentsLocked(gone, l.now); err != nil {
+			return err
+		}
+	}
+	// Cut last. Until then, the bad batch shows the next recovery where the log ends.
+	if tailBytes > 0 {
+		if err := s.TruncateTail(); err != nil {
+			return err
+		}
+	}
+	l.segments = l.segments[: i+1 : i+1]
+	return nil
+}
+
+// goesOnAfterGap reports whether the log keeps the segments after a gap in its unsynced records, as
+// in Kafka. With other replicas it ends at the gap, so that it doesn't look longer than a whole
+// copy. It also does if a transaction is open there, because the gap may have had its abort marker.
+// A log must not end with the gap either, or consumers could never reach its end.
+func (l *opening) goesOnAfterGap(later []*segment.Segment) bool {
+	inTransaction := func(p *producer.Producer) bool { return p.TxnFirstOffset >= 0 }
+	return l.isReplica() && l.config.Load().OnlyReplica && !slices.ContainsFunc(l.producers.Sorted(), inTransaction) && beginIntact(later)
+}
+
+// beginIntact reports whether the first bytes in some segments are an intact batch.
+func beginIntact(segments []*segment.Segment) (intact bool) {
+	i := slices.IndexFunc(segments, func(s *segment.Segment) bool { return s.Size() > 0 })
+	if i < 0 {
+		return false
+	}
+	err := segments[i].EachBatch(0, func(b record.Batch) (bool, error) {
+		intact = b.Check() == nil
+		return false, nil
+	})
+	return intact || logfile.UnlessCorrupt(err) != nil // recovery will report an I/O error
+}
+
+// neverCleaned reports whether the segment s, which ends before next, was never changed by a
+// cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
+// interrupted before that, the old segments still exist as .deleted.
+//
+// A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
+// checkpoints were lost, and any of its segments may have been cleaned, whatever its policy is now.
+func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
+	if !l.listed.Load() {
+		return false
+	}
+	cleaned := l.cleaned.Load()
+	if cleaned < 0 && !l.config.Load().Compact {
+		return true
+	}
+	return s.Base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
+}
+
+// recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
+// possible (resume), it starts at the recovery point. It returns the number of bytes that the
+// caller must truncate from the file, and whether they are all zeros from a preallocated file.
+//
+// A bad batch below the recovery point is damage, because truncating it would also lose
+// everything after it. Recovery goes on after the damage, except in the metadata log.
+//
+// below is set if the entire segment is below the recovery
+// point. In that case only the indexes are rebuilt. They are replaced atomically because the next
+// start trusts them.
+func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool, err error) {
+	s := l.segments[i]
+	l.found.Recovered++
+	size := s.Size()
+	s.SetEnd(s.Base+math.MaxInt32+1, size) // the actual end isn't known yet
+	synced, err := l.syncedAborts(i)
+	if err != nil {
+		return 0, false, err
+	}
+	var from recoveryStart
+	resumed := false
+	// A smaller segment has no index entry to start from.
+	if !below && !l.whole && s.Damages() == nil && l.recoveryPoint > s.Base && size > int64(l.config.Load().IndexIntervalBytes) {
+		if from, resumed, err = l.resume(i); err != nil {
+			return 0, false, err
+		}
+	}
+	if !resumed {
+		if from, err = l.startWhole(i, below); err != nil {
+			return 0, false, err
+		}
+	}
+	known := from.ps.End
+	from.synced = synced
+	tailBytes, zeros, err = l.recoverFrom(s, from, below)
+	if l.Health().repairable(err) && l.scanned != s {
+		if err = l.scanAtStart(s); err == nil {
+			err = l.explainTear(i)
+		}
+		if err == nil {
+			return l.recoverSegment(i, below)
+		}
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	if resumed && s.Next() < known {
+		// The file is shorter than when it was last synced, so records that the snapshot covers are
+		// missing.
+		s.SetEnd(s.Base, s.Size())
+		whole := l.whole
+		l.whole = true
+		again, _, err := l.recoverSegment(i, false)
+		l.whole = whole
+		return tailBytes + again, zeros && again == 0, err
+	}
+	s.Recovered(from.pos)
+	// With a snapshot here, the producer state can be restored without reading this segment again.
+	l.producers, l.fromSaved = from.ps, from.saved
+	return tailBytes, zeros, l.snapshots.takeLocked(l.producers)
+}
+
+// recoveryPass reads one segment for recoverSegment.
+type recoveryPass struct {
+	recoveryStart // its pos and next are those after the last intact batch
+	s             *segment.Segment
+	f             vfs.File
+	size          int64             // of the file
+	syncedTo      int64             // the position after the last batch below the recovery point
+	below         bool              // see recoverSegment
+	known         kafka.Offset      // the producer state already includes the batches below it
+	epoch         kafka.LeaderEpoch // of the last intact batch whose epoch isn't doubted
+}
+
+// recoverFrom implements recoverSegment, starting at from.
+func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (tailBytes int64, zeros bool, err error) {
+	f, err := s.File.Use()
+	if err != nil {
+		return 0, false, fmt.Errorf("recover segment: %w", err)
+	}
+	defer s.File.Release()
+	p := &recoveryPass{recoveryStart: from, s: s, f: f, size: s.Size(), syncedTo: from.pos, below: below, known: from.ps.End, epoch: kafka.NoLeaderEpoch}
+	scan := segment.ScanBatches(f, p.pos, p.size)
+	defer scan.Close()
+	reported := p.pos // the part that l.dir.recovered already includes
+	defer func() { l.dir.recovered.Add(p.pos - reported) }()
+	for {
+		b, pos, ok, err := scan.Next()
+		if err == nil && !ok {
+			break
+		}
+		var facts record.Facts
+		if err == nil {
+			if needsScan := l.scanned != s && l.contradictsHistory(b); needsScan {
+				return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
+			}
+			facts, err = l.checkInPlace(s, f, b, pos, p.next, p.epoch)
+		}
+		if err != nil {
+			if zeros, err = l.endAtBadBatch(p, err); err != nil {
+				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
+			}
+			break
+		}
+		if err := l.keepBatch(p, &facts, pos, pos+int64(len(b))); err != nil {
+			return 0, false, err
+		}
+		if p.pos-reported >= 1<<20 {
+			l.dir.recovered.Add(p.pos - reported)
+			reported = p.pos
+		}
+	}
+	s.SetEnd(p.next, p.pos)
+	aborted := slices.DeleteFunc(p.aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= p.next })
+	if p.synced != nil && p.pos == p.size {
+		aborted = p.synced
+	}
+	nextStartMayTrust := below || l.recoveryPoint > s.Base
+	if err := p.idx.Finish(aborted, nextStartMayTrust); err != nil {
+		return 0, false, err
+	}
+	if !below {
+		l.inheritTail(s, p.syncedTo)
+	}
+	return p.size - p.pos, zeros, nil
+}
+
+// keepBatch adds the intact batch between two positions to the indexes, the leader epoch history
+// and the producer state.
+func (l *opening) keepBatch(p *recoveryPass, b *record.Facts, pos, end int64) error {
+	if err := p.idx.Add(pos, b); err != nil {
+		return fmt.Errorf("recover the index of %s: %w", p.s.File.Path(), err)
+	}
+	if !l.isDoubted(b) {
+		if !p.below { // below, the history was synced with this segment
+			l.learnEpoch(b.LeaderEpoch, b.FirstOffset, b.LastOffset)
+		}
+		if b.LeaderEpoch >= 0 {
+			p.epoch = b.LeaderEpoch
+		}
+	}
+	if b.FirstOffset >= p.known {
+		if e, ok := p.ps.Apply(b); ok {
+			p.aborted = append(p.aborted, e)
+		}
+	}
+	if b.LastOffset < l.recoveryPoint {
+		p.syncedTo = end
+	}
+	p.next, p.pos = b.LastOffset+1, end
+	return nil
+}
+
+// endAtBadBatch handles the error of the next batch. It returns nil if the segment ends before that
+// batch, and reports whether the rest of the file has only zeros that were never synced.
+func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (zeros bool, _ error) {
+	c, corrupt := errors.AsType[*logfile.CorruptError](cause)
+	if !corrupt {
+		return false, cause
+	}
+	mayEnd, err := l.mayEndBeforeBadBatch(p)
+	if err == nil && !mayEnd && l.tornTail == nil {
+		err = l.findTornTail(p)
+	}
+	switch {
+	case err != nil:
+		return false, err
+	case l.tornTail != nil && l.tornTail.from == p.pos:
+		l.found.note("truncating log before its last synced records, because they are destroyed, as after a power failure", "end", p.next, "syncedTo", l.recoveryPoint, "error", c)
+		if l.whole {
+			return false, l.tears.add(p.next)
+		}
+		return false, nil
+	case !mayEnd:
+		c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", p.next, l.recoveryPoint, c.Reason)
+		return false, cause
+	case l.whole:
+		if err := l.markDoubtfulEnd(p); err != nil {
+			return false, err
+		}
+	}
+	if zeros, err = segment.OnlyZeros(p.f, p.pos, p.size); err == nil && !zeros {
+		l.found.note("truncating log before a damaged or incomplete batch", "end", p.next, "error", c)
+	}
+	return zeros, err
+}
+
+// mayEndBeforeBadBatch reports whether recovery may truncate the segment at a corrupt batch:
+//
+//  1. It may if the batch wasn't synced.
+//  2. It may if the last file of a replica ends inside the batch, because nothing follows then.
+//  3. Any other batch is damage, and stays, unless it begins a torn tail.
+func (l *opening) mayEndBeforeBadBatch(p *recoveryPass) (bool, error) {
+	if unsynced := !p.below && p.next >= l.recoveryPoint; unsynced {
+		return true, nil
+	}
+	if isLast := p.s == l.segments[len(l.segments)-1]; isLast && l.isReplica() {
+		return p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
+	}
+	return false, nil
+}
+
+// checkInPlace verifies a batch, and compares its offset and leader epoch with its neighbors. The
+// batch before it ends at next, and has the given epoch.
+func (l *opening) checkInPlace(s *segment.Segment, f vfs.File, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (facts record.Facts, err error) {
+	size := s.Size()
+	if facts, err = l.checkBatch(s, b, pos, next); err != nil {
+		err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
+	} else if facts.FirstOffset > next {
+		err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
+	}
+	if err == nil && facts.FirstOffset != next && b.Magic() >= 2 {
+		err = l.checkMoved(s, pos, next, &facts)
+	}
+	if err == nil && facts.LeaderEpoch > epoch {
+		err = l.checkRaised(f, pos, size, epoch, &facts)
+	}
+	if err == nil && facts.LeaderEpoch >= 0 && facts.LeaderEpoch < epoch {
+		err = l.checkFallen(s, f, pos, size, epoch, &facts)
+	}
+	return facts, err
+}
+
+// checkBatch verifies the checksum of a batch during recovery and that its offsets continue the
+// segment.
+func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset) (record.Facts, error) {
+	if err := b.Check(); err != nil {
+		return record.Facts{}, err
+	}
+	f, err := producer.FactsOf(b, pos)
+	if err != nil {
+		return f, err
+	}
+	if f.LastOffset < f.FirstOffset || f.LastOffset < next || !s.Fits(f.LastOffset) {
+		return f, fmt.Errorf("offsets %d to %d don't follow %d in a segment that begins at %d", f.FirstOffset, f.LastOffset, next-1, s.Base)
+	}
+	return f, nil
+}
+
+// checkGap verifies the base offset of the batch from pos to end, which is above next. Compaction
+// leaves such gaps, but so does a flipped bit, because the checksum doesn't cover the base offset.
+// The following batch would then be blamed, and might seem to be above the recovery point. So a
+// batch is damaged if the following one would fit without the gap, but doesn't with it.
+func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Facts) error {
+	scan := segment.ScanHeaders(f, end, size)
+	defer scan.Close()
+	h, _, _, ok, err := scan.Next()
+	if err != nil && !errors.As(err, new(*logfile.CorruptError)) {
+		return err
+	}
+	if ok && h.BaseOffset() > next+b.LastOffset-b.FirstOffset && h.BaseOffset() <= b.LastOffset {
+		return logfile.CorruptAt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
+	}
+	return nil
+}
+
+// checkMoved verifies the base offset of a batch that doesn't begin at next, and may be the last of
+// its segment. It is damaged if from next on it would end exactly where the log is known to have
+// ended once, but doesn't.
+func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
+	// The border is written before a gap is appended. For a synced batch, a scan decides later.
+	// If the checkpoint was lost, any batch may be synced.
+	unsynced := l.listed.Load() && next >= l.recoveryPoint
+	if unsynced && !l.Border().Allows(border.Span{First: next, End: b.FirstOffset}) {
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must begin at %d", b.FirstOffset, next)
+	}
+	end := next + b.LastOffset + 1 - b.FirstOffset
+	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
+	flippedInActive := s == l.segments[len(l.segments)-1] && differsInOneBit(b.FirstOffset, next)
+	noCleanerExplainsIt := b.FirstOffset < next || !l.mayBeCleaned(next) || flippedInActive
+	syncedThere := end == l.recoveryPoint && noCleanerExplainsIt
+	if rolled || syncedThere {
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
+	}
+	// Damage after it would count as an unsynced tail, and end the log. So a scan must decide.
+	if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset && l.scanned != s && l.isReplica() {
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset %d leaves a gap across the recovery point", b.FirstOffset)
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package storage
+
+import (
+	"errors"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/segment"
+)
+
+// RepairQueue has the logs of a directory that need a check or a repair. The Dir's lock guards it.
+type RepairQueue struct {
+	dir    *Dir
+	logs   map[*Log][]kafka.Offset // the suspected segments of each log
+	reread []*Log                  // see CheckRereads
+	scrub  scrubFile
+}
+
+// RepairQueue returns the part of the directory that deals with damage.
+func (d *Dir) RepairQueue() *RepairQueue { return &d.repairQueue }
+
+// add adds l to the logs that Logs returns, with more suspected segments.
+func (t *RepairQueue) add(l *Log, suspects ...kafka.Offset) {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t.logs == nil {
+		t.logs = map[*Log][]kafka.Offset{}
+	}
+	all := slices.Concat(t.logs[l], suspects)
+	slices.Sort(all)
+	t.logs[l] = slices.Compact(all)
+}
+
+// suspects returns the base offsets of the suspected segments. The caller must not modify them.
+func (t *RepairQueue) suspects(l *Log) []kafka.Offset {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	return t.logs[l]
+}
+
+// removeSuspect notes that a suspected segment was checked.
+func (t *RepairQueue) removeSuspect(l *Log, base kafka.Offset) {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	if left, ok := t.logs[l]; ok {
+		t.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
+	}
+}
+
+// Logs returns the open logs with damage, suspects or doubts, sorted by partition.
+func (t *RepairQueue) Logs() []*Log {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var logs []*Log
+	for l, suspects := range t.logs { // any order
+		if d.logs[l.partition] != l || len(suspects)+len(l.Damage())+len(l.doubts.EpochDoubts()) == 0 {
+			delete(t.logs, l)
+		} else {
+			logs = append(logs, l)
+		}
+	}
+	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+	return logs
+}
+
+// addReread queues a log for CheckRereads.
+func (t *RepairQueue) addReread(l *Log) {
+	t.dir.mu.Lock()
+	defer t.dir.mu.Unlock()
+	t.reread = append(t.reread, l)
+}
+
+// rereadBytes is the default size of a partition's part of a fetch.
+const rereadBytes = 1 << 20
+
+// CheckRereads verifies the checksums of what was read again in up to n logs, the oldest first.
+// If one is wrong, its segment becomes a suspect.
+func (t *RepairQueue) CheckRereads(n int) {
+	d := t.dir
+	d.mu.Lock()
+	n = min(n, len(t.reread))
+	logs := t.reread[:n]
+	t.reread = t.reread[n:]
+	d.mu.Unlock()
+	for _, l := range logs {
+		for _, offset := range l.refetches.take() {
+			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
+			if s.Len() > 0 && !s.intact() {
+				l.Health().Suspect(s.seg.Base)
+			}
+			l.Health().doubtFirstBatch(&s)
+			s.Release()
+		}
+	}
+}
+
+// intact reports whether the batches that begin in the slice have the right checksums, ascend, and
+// have leader epochs that a follower accepts.
+func (s *Slice) intact() bool {
+	w := segment.NewWindow(s.f, s.seg.Size(), nil)
+	defer w.Close()
+	for pos, next := s.pos, s.first.Base; pos < s.pos+int64(s.n); {
+		b, fault := w.Batch(pos)
+		if fault != "" || b.First < next || b.Epoch < kafka.NoLeaderEpoch {
+			return false
+		}
+		pos, next = b.To, b.Next
+	}
+	return true
+}
+
+// Refused returns the partitions whose logs Open has refused because of a damaged segment.
+func (t *RepairQueue) Refused() []kafka.TopicPartition {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.DeleteFunc(slices.SortedFunc(maps.Keys(d.refused), comparePartitions), func(p kafka.TopicPartition) bool {
+		c, ok := errors.AsType[*logfile.CorruptError](d.refused[p])
+		return !ok || !strings.Contains(path.Base(c.File), logfile.LogSuffix)
+	})
+}
+
+// Reopen recovers a log that was refused. After an error it remains refused.
+func (t *RepairQueue) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Recovery, error) {
+	d := t.dir
+	l, r, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, afterFailure)
+	if err == nil {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.refused, p)
+	}
+	return l, r, err
+}
+
+// Refuse closes a log that has met damage, and treats it as if Open had refused it for that reason.
+func (t *RepairQueue) Refuse(l *Log, why error) {
+	d := t.dir
+	l.Health().markUntrusted()
+	_ = d.TakeOffline(l) // a new error takes the directory offline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refused[l.partition] = why
+}
