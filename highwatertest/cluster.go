@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/node/format"
-	"github.com/highwater/highwater/internal/transport/cut"
+	"github.com/highwater/highwater/internal/transport/blackhole"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -32,7 +32,7 @@ const patience = time.Minute
 type Cluster struct {
 	t       reporter
 	brokers []string
-	network *cut.Network
+	network *blackhole.Network
 	owners  map[int]int // the node that listens on each port
 
 	mu           sync.Mutex // guards the fields below
@@ -70,7 +70,7 @@ func New(options ...Option) (*Cluster, error) {
 		return nil, named(err)
 	}
 	c := &Cluster{t: noTest{}, owners: map[int]int{}, releasePorts: release}
-	c.network = cut.New(func(port int) int { return c.owners[port] })
+	c.network = blackhole.New(func(port int) int { return c.owners[port] })
 	if err := c.start(s, ports); err != nil {
 		_ = c.Close() // it would repeat err
 		return nil, named(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -39,8 +39,8 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		respond(r, state.Response())
 		return nil
 	}
-	if q := (kept.Query{}); extension.KeptTopics.GetJSON(&req.UnknownTags, &q) {
-		report, resp := kept.Report{Denied: true}, kmsg.NewPtrAlterReplicaLogDirsResponse()
+	if q := (undelete.Query{}); extension.KeptTopics.GetJSON(&req.UnknownTags, &q) {
+		report, resp := undelete.Report{Denied: true}, kmsg.NewPtrAlterReplicaLogDirsResponse()
 		if b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) { // the console asks for every user
 			report = b.Replicas().Kept(q)
 		}

@@ -21,7 +21,7 @@ var notStored = []string{
 	"mirror/mirrorloop.Status", "node.Budget", "quota/budget", "objstore.Access",
 	// only sent
 	"observe", "insight/isrchanges", "insight/timeline", "insight/arrival", "insight/lag",
-	"quota/admission", "insight/activity", "insight/history", "zookeeper/zookeeper",
+	"quota/admission", "insight/activity", "insight/charts", "zookeeper/zkclient",
 	// only in memory
 	"zookeeper/zktree.fields", "zookeeper/zktree.quotaDir",
 	"backup/archive.Listed", "tiered/aiven.layout", "tiered/aiven.sealer",

@@ -11,9 +11,9 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -110,7 +110,7 @@ func TestStatusNamesAQuota(t *testing.T) {
 func TestStandbyHoldsNoDeletedName(t *testing.T) {
 	east, west := startPair(t)
 	prints(east, "", admin.RunTopics, "--delete --topic orders")
-	wait.Equal(t, 1, func() int { return len(kept.Named(west.Image(), "orders")) })
+	wait.Equal(t, 1, func() int { return len(undelete.Named(west.Image(), "orders")) })
 	if safeguard.HoldsName(west.Image(), "orders") {
 		t.Error("after a switch, no producer could create the topic again")
 	}

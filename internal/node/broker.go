@@ -24,7 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/assembly"
 	"github.com/highwater/highwater/internal/node/logdirs"
-	"github.com/highwater/highwater/internal/observe/historyloop"
+	"github.com/highwater/highwater/internal/observe/chartsloop"
 	"github.com/highwater/highwater/internal/observe/lagloop"
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
@@ -49,7 +49,7 @@ type brokerSide struct {
 	redirect     redirect
 	tiers        tiers
 	hints        api.Hints
-	history      historyloop.Loop
+	history      chartsloop.Loop
 	standby      *standbyloop.Loop
 
 	// These keep a stalled log directory from stopping the others.

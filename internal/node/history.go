@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/observe/historyloop"
+	"github.com/highwater/highwater/internal/observe/chartsloop"
 )
 
 // keepsHistory reports whether a broker keeps values for the console's charts.
@@ -15,7 +15,7 @@ func keepsHistory(c *config.Broker) bool {
 
 func (b *brokerSide) historyStep(n *Node) step {
 	start := func(context.Context) error {
-		b.history.Start(historyloop.Options{Replicas: b.replicas, Requests: n.monitor.Requests(), Image: n.Image, Lags: b.lags.Sample})
+		b.history.Start(chartsloop.Options{Replicas: b.replicas, Requests: n.monitor.Requests(), Image: n.Image, Lags: b.lags.Sample})
 		return nil
 	}
 	stop := func(context.Context) error {

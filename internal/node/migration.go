@@ -15,23 +15,23 @@ import (
 	"github.com/highwater/highwater/internal/zookeeper/migration"
 	"github.com/highwater/highwater/internal/zookeeper/migrationloop"
 	"github.com/highwater/highwater/internal/zookeeper/zkbroker"
+	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
-	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // migrationSide holds the parts of a controller that takes a cluster over from ZooKeeper.
 type migrationSide struct {
 	*migrationloop.Loop
-	zooKeeper *zookeeper.Client
+	zooKeeper *zkclient.Client
 }
 
 // migrationTimeout limits a request to a broker in ZooKeeper mode. The first one makes it open or
 // change all its partitions. The value is a guess.
 const migrationTimeout = 2 * time.Minute
 
-func migrationSettings(c *config.Broker) (zookeeper.Options, *zktree.Passwords, error) {
+func migrationSettings(c *config.Broker) (zkclient.Options, *zktree.Passwords, error) {
 	var passwords *zktree.Passwords
-	o, err := zookeeper.OptionsOf(c.StaticMap())
+	o, err := zkclient.OptionsOf(c.StaticMap())
 	if err == nil {
 		passwords, err = zktree.PasswordsOf(c.StaticMap())
 	}
@@ -48,10 +48,10 @@ func (n *Node) startMigration(context.Context) error {
 		return err
 	}
 	log := logging.Named(n.log, logging.Migration)
-	for _, key := range zookeeper.UnknownKeys(n.static.StaticMap()) {
+	for _, key := range zkclient.UnknownKeys(n.static.StaticMap()) {
 		log.Warn("ignored unknown config key", "key", key)
 	}
-	client := zookeeper.New(o, log)
+	client := zkclient.New(o, log)
 	loop := migrationloop.Start(migrationloop.Options{
 		Driver: migration.Options{NodeID: n.id, ClusterID: n.dirs.identity.clusterID, Listener: n.static.InterBrokerListener, Passwords: passwords, Voters: n.voterIDs},
 		Controller: func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) {

@@ -31,7 +31,7 @@ import (
 	"github.com/highwater/highwater/internal/standby/standbyloop"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/vfs"
-	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
+	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 )
 
 // refusal is a reason why a node doesn't start.
@@ -424,7 +424,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	r.Add(checkLateFiles(c, disk, here, checkDirectory)...)
 	r.Add(monitor.CheckCruiseControl(c)...)
 	if c.Migrates() {
-		for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
+		for _, key := range zkclient.UnknownKeys(c.StaticMap()) {
 			r.Ignore(key)
 			r.Add(config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "If it is mistyped, the setting that it stands for is not in force. Compare it with the brokers' files."})
 		}

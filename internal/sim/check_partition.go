@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
@@ -114,7 +114,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 		k.watch(old)
 	}
 	if t := k.newest.Topic(topicName); t != nil {
-		if before == nil && k.c.data.undeleting && !kept.Has(old, t.ID) {
+		if before == nil && k.c.data.undeleting && !undelete.Has(old, t.ID) {
 			k.c.w.Abandon(createdAgain)
 			return
 		}

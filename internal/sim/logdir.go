@@ -22,7 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -136,7 +136,7 @@ func (b *broker) startReplicas() {
 // name. A full disk may give it up instead.
 func (b *broker) keptForUndelete(l *storage.Log) bool {
 	id, index := l.TopicID(), l.Partition().Partition
-	if !kept.Has(b.image, id) || strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) {
+	if !undelete.Has(b.image, id) || strings.HasSuffix(l.Path(), logfile.StrayDirSuffix) {
 		return false
 	}
 	if r, err := b.replicas.LookupID(id, index); err == nil {

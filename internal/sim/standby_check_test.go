@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/standby/standbyagent"
 )
@@ -138,8 +138,8 @@ func (m *pairing) saved() string {
 		}
 		for _, f := range p.backUp("logs") {
 			topic, _, _ := strings.Cut(path.Base(path.Dir(f.name)), "-")
-			forGood := func(t kept.Topic) bool { return t.AtLeast == kept.ForGood }
-			isKept := path.Ext(f.name) == logfile.LogSuffix && slices.ContainsFunc(kept.Named(p.c.data.newest, topic), forGood)
+			forGood := func(t undelete.Topic) bool { return t.AtLeast == undelete.ForGood }
+			isKept := path.Ext(f.name) == logfile.LogSuffix && slices.ContainsFunc(undelete.Named(p.c.data.newest, topic), forGood)
 			if isKept || path.Ext(f.name) == storage.DivergedSuffix {
 				all = append(all, f.data...)
 			}

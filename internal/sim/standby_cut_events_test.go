@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -152,7 +152,7 @@ func (e *cutEvents) deleteCredits() {
 	e.creditsID = s.east.image().Topic(credits).ID
 	s.stop(kafka.TopicPartition{Topic: credits})
 	s.east.delete(e.creditsID)
-	s.until("the kept topic", func() bool { return kept.Has(s.west.image(), e.creditsID) })
+	s.until("the kept topic", func() bool { return undelete.Has(s.west.image(), e.creditsID) })
 }
 
 // replaceDisk gives a broker of the standby an empty disk, while the others have everything.

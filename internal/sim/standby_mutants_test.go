@@ -91,7 +91,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("fork", "a return begins at the receipt's forks", orders, "c.Rewinds = p.rewinds()", "")
 	f("save", "nothing is truncated unless it was saved", copies, "return fmt.Errorf(\"records that the source lacks can't be saved: %w\", err)", "")
 	f("own-topics", "topics that only the old primary has are kept for good", control, "p.state().CopiedMetadataOffset == 0", "false")
-	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != kept.ForGood", "")
+	f("full-disk", "even if the disk is full", "partition/replica/kept.go", " && t.AtLeast != undelete.ForGood", "")
 	f("filling-disk", "or becomes full", "partition/replica/kept.go", "t.Deleted = storage.NeverGivenUp", "")
 
 	const (
@@ -192,7 +192,7 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 	f("short-source", "and truncates nothing meanwhile", copier, "if standby.HandedOver(source.State, k.state) {", "if false {")
 	f("await-kept", "a revival waits for the broker with the only copy", "standby/kept.go", "s.Missing || f.AtLeast", "f.AtLeast")
 	f("restored-epoch", "a restored topic has epochs that the other cluster never had", "cluster/controller/kept.go", "k.c.pairing.state().FirstLeaderEpoch+1", "0")
-	f("revived-for-good", "a revived only copy is saved before it is emptied", control, "entry.AtLeast == kept.ForGood", "false")
+	f("revived-for-good", "a revived only copy is saved before it is emptied", control, "entry.AtLeast == undelete.ForGood", "false")
 	f("kept-deletion", "a deletion of records outlasts that of their topic", next, "c.Deletions = v.changedDeletions()", "")
 	f("kept-at-rejoin", "X11: the old primary takes the cut over", orders, "c.KeptCuts = keptCutsWith(p.Image, peers)", "")
 	f("stored-deletions", "and a restart of the standby", next, "storeDeletionsIfDue(v)", "nil")

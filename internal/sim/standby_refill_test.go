@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
@@ -48,22 +48,22 @@ func (m *pairing) stock() (id kafka.TopicID, content string) {
 func (m *pairing) keepShelf(id kafka.TopicID) {
 	a, b := m.roles()
 	a.delete(id)
-	m.until("the kept topic", func() bool { return kept.Has(b.image(), id) })
+	m.until("the kept topic", func() bool { return undelete.Has(b.image(), id) })
 	m.sleep(time.Second)
 }
 
 // tryUndelete acts like highwater undelete --force.
 func (g *rig) tryUndelete(id kafka.TopicID, name string) {
-	var reports []kept.Report
+	var reports []undelete.Report
 	for _, n := range g.brokers {
 		if n.serves() {
-			reports = append(reports, n.broker.replicas.Kept(kept.Query{}))
+			reports = append(reports, n.broker.replicas.Kept(undelete.Query{}))
 		}
 	}
-	for _, f := range kept.Merge(reports).Topics {
+	for _, f := range undelete.Merge(reports).Topics {
 		if f.ID == id && len(f.Answered) == len(reports) {
 			sources, _ := f.Plan()
-			g.decide(kept.Command{Deletion: f.Deletion(), Name: name, Sources: sources}.Request())
+			g.decide(undelete.Command{Deletion: f.Deletion(), Name: name, Sources: sources}.Request())
 		}
 	}
 }
@@ -78,8 +78,8 @@ func (g *rig) undelete(id kafka.TopicID, name string) {
 }
 
 func (g *rig) purge(id kafka.TopicID) {
-	t, _ := kept.Get(g.image(), id)
-	g.decide(kept.Command{Deletion: t.Deletion(), Purge: true}.Request())
+	t, _ := undelete.Get(g.image(), id)
+	g.decide(undelete.Command{Deletion: t.Deletion(), Purge: true}.Request())
 }
 
 // wipe restarts a broker with an empty disk.
@@ -135,7 +135,7 @@ func (m *pairing) checkRefill(b *side, id kafka.TopicID, name, content, refusal 
 	receipt := pair.Index(standby.ReceiptOf(b.image())).Of(id, 0)
 	named := receipt.Incomplete || slices.Contains(standby.CutStateOf(b.image()).Lacking.Absent, name)
 	var got string
-	if kept.Has(b.image(), id) {
+	if undelete.Has(b.image(), id) {
 		b.undelete(id, name)
 	}
 	if b.image().TopicByID(id) != nil {
@@ -159,7 +159,7 @@ func (m *pairing) undeleteExtra(d director) {
 	if m.quiet || s.state.Role != pair.Primary {
 		return
 	}
-	if all := kept.Named(s.image(), "extra"); all != nil && s.image().Topic("extra") == nil {
+	if all := undelete.Named(s.image(), "extra"); all != nil && s.image().Topic("extra") == nil {
 		s.tryUndelete(all[d.rand.IntN(len(all))].ID, "extra")
 		s.c.Stats["undeletes in a pair"]++
 	} else if r := s.leaderOf("extra", 0); r != nil && d.oneIn(4) {
@@ -215,7 +215,7 @@ func reviveOnlyCopy(deletes bool) func(*pairing) {
 		m.until("the promotion", func() bool { return b.serving() == 3 })
 		m.fence(a, b)
 		a.insist(standby.Order{Verb: standby.Rejoin})
-		m.until("the kept topic", func() bool { return entryOf(a, id).AtLeast == kept.ForGood })
+		m.until("the kept topic", func() bool { return entryOf(a, id).AtLeast == undelete.ForGood })
 		m.cut = true
 		b.undelete(id, shelf)
 		for range 3 {
@@ -232,8 +232,8 @@ func reviveOnlyCopy(deletes bool) func(*pairing) {
 	}
 }
 
-func entryOf(s *side, id kafka.TopicID) kept.Topic {
-	t, _ := kept.Get(s.image(), id)
+func entryOf(s *side, id kafka.TopicID) undelete.Topic {
+	t, _ := undelete.Get(s.image(), id)
 	return t
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
@@ -78,7 +78,7 @@ func (b *linkedBatch) from(offset kafka.Offset) (all []*linkedBatch) {
 
 // releaseUnwanted allows the deletion of all segments while tiering is off, or the topic is gone.
 func (m *tiering) releaseUnwanted() {
-	isKept := kept.Has(m.image(), m.id.TopicID) && m.image().TopicByID(m.id.TopicID) == nil
+	isKept := undelete.Has(m.image(), m.id.TopicID) && m.image().TopicByID(m.id.TopicID) == nil
 	if remote.ModeOf(m.image(), tieredTopic) != storage.TierOn && !isKept && !m.forgotConfigs && !m.keepsAll {
 		m.lastOff = m.image().Provenance().Offset
 		for _, s := range m.segments() {

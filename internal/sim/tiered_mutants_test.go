@@ -52,7 +52,7 @@ func tieredMutants(caughtBy mutantAdder) {
 
 	f = caughtBy(tieredEnding((*tiering).deleteTopic))
 	f("mark", "a log stays tiered without its config", tier, "l.tier.marked.Load() || mode", "mode")
-	f("kept", "a kept topic keeps its segments", sweep, "!kept.Has(image, p.TopicID)", "true")
+	f("kept", "a kept topic keeps its segments", sweep, "!undelete.Has(image, p.TopicID)", "true")
 	f("held", "recovered metadata deletes nothing", sweep, "m.o.HoldsDeletions(image)", "false")
 	f("no-replica", "a sweep needs no replica", sweep, "p.Leader == s.m.o.ID", "p.Leader < 0")
 

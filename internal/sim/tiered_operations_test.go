@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/log/storage"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
@@ -172,16 +172,16 @@ func (m *tiering) undeleteAfter(meanwhile func()) {
 		if m.image().TopicByID(m.id.TopicID) != nil {
 			return true
 		}
-		var reports []kept.Report
+		var reports []undelete.Report
 		for _, n := range m.brokers {
-			if !n.serves() || n.powerless || !kept.Has(n.broker.image, m.id.TopicID) {
+			if !n.serves() || n.powerless || !undelete.Has(n.broker.image, m.id.TopicID) {
 				return false
 			}
-			reports = append(reports, n.broker.replicas.Kept(kept.Query{Name: tieredTopic}))
+			reports = append(reports, n.broker.replicas.Kept(undelete.Query{Name: tieredTopic}))
 		}
-		for _, found := range kept.Merge(reports).Topics {
+		for _, found := range undelete.Merge(reports).Topics {
 			sources, _ := found.Plan()
-			m.decide(kept.Command{Deletion: found.Deletion(), Name: tieredTopic, Sources: sources}.Request())
+			m.decide(undelete.Command{Deletion: found.Deletion(), Name: tieredTopic, Sources: sources}.Request())
 		}
 		return false
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -451,11 +451,11 @@ func (m *tiering) deleteTopic() {
 	m.delete(m.id.TopicID)
 	m.boot(m.brokers...)
 	m.sleep(2 * time.Second)
-	copies := m.brokers[0].broker.replicas.Kept(kept.Query{}).Topics[0].Copies
+	copies := m.brokers[0].broker.replicas.Kept(undelete.Query{}).Topics[0].Copies
 	require(len(copies) > 0 && copies[0].Start <= m.expired, "T3: the kept log is %+v", copies)
 	m.tier.held = true
 	m.configure("", safeguard.KeepDeletedKey, 1)
-	m.until("the end of the kept topic", func() bool { return !kept.Has(m.image(), m.id.TopicID) })
+	m.until("the end of the kept topic", func() bool { return !undelete.Has(m.image(), m.id.TopicID) })
 	m.sleep(2 * time.Second)
 	m.tier.held = false
 	m.until("the end of all segments (T8)", func() bool { return len(m.segments()) == 0 })

@@ -12,8 +12,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/tiered"
@@ -73,16 +73,16 @@ func (g *rig) hasSoundCopies() bool {
 
 // tryRestore acts like highwater undelete, and returns "" once the topic is back.
 func (g *rig) tryRestore(id kafka.TopicID) string {
-	var reports []kept.Report
+	var reports []undelete.Report
 	for _, n := range g.brokers {
 		if !n.serves() || n.broker.image.TopicByID(id) != nil {
 			return fmt.Sprintf("n%d has not seen the deletion", n.id)
 		}
-		reports = append(reports, n.broker.replicas.Kept(kept.Query{Name: topicName}))
+		reports = append(reports, n.broker.replicas.Kept(undelete.Query{Name: topicName}))
 	}
-	found := kept.Merge(reports).Topics[0]
+	found := undelete.Merge(reports).Topics[0]
 	sources, _ := found.Plan()
-	if slices.ContainsFunc(sources, func(s kept.Source) bool { return !s.Complete }) {
+	if slices.ContainsFunc(sources, func(s undelete.Source) bool { return !s.Complete }) {
 		g.Abandon(noCompleteCopy)
 	}
 	for index, s := range sources {
@@ -90,7 +90,7 @@ func (g *rig) tryRestore(id kafka.TopicID) string {
 			g.c.Stats["sources that had a fault"]++
 		}
 	}
-	resp := g.decide(kept.Command{Deletion: found.Deletion(), Name: topicName, Sources: sources}.Request())
+	resp := g.decide(undelete.Command{Deletion: found.Deletion(), Name: topicName, Sources: sources}.Request())
 	return unless(g.image().TopicByID(id) != nil, schema.ErrorCode(resp))
 }
 

@@ -2,9 +2,9 @@ package sim
 
 func undeleteMutants(caughtBy mutantAdder) {
 	const (
-		plan     = "metadata/kept/plan.go"
-		topic    = "metadata/kept/topic.go"
-		txns     = "metadata/kept/transactions.go"
+		plan     = "metadata/undelete/plan.go"
+		topic    = "metadata/undelete/topic.go"
+		txns     = "metadata/undelete/transactions.go"
 		control  = "cluster/controller/kept.go"
 		logs     = "log/storage/kept.go"
 		replicas = "partition/replica/kept.go"
@@ -13,7 +13,7 @@ func undeleteMutants(caughtBy mutantAdder) {
 	)
 	f := caughtBy(onKeptTopic((*undeletion).rounds))
 	f("protected", "a protected topic isn't deleted", control, "pattern != \"\"", "false")
-	f("whole-name", "a pattern matches a whole name", "metadata/kept/protect.go", "re.FindString(topic) == topic", "re.MatchString(topic)")
+	f("whole-name", "a pattern matches a whole name", "metadata/undelete/protect.go", "re.FindString(topic) == topic", "re.MatchString(topic)")
 	f("off", "nothing is kept by default", control, "d.keep > 0 && ", "")
 	f("in-sync", "only a copy that was in sync is complete", plan, "slices.Contains(p.InSync, id) && ", "")
 	f("crashed", "a copy that was kept after a crash may lack its end", replicas, "s.keep(d, l, clean)", "s.keep(d, l, clean || true)")

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record/recordtest"
 )
@@ -58,7 +58,7 @@ func (m *undeletion) restoreUnseenCopy() {
 	m.deleteUnnoticed()
 	m.endWithoutTopic()
 	command := m.plan(source)
-	command.Sources[0] = kept.Source{Broker: source.id, LastEpoch: kafka.NoLeaderEpoch, Missing: true}
+	command.Sources[0] = undelete.Source{Broker: source.id, LastEpoch: kafka.NoLeaderEpoch, Missing: true}
 	m.restore(command)
 }
 

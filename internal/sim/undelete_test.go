@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -41,7 +41,7 @@ type undeletion struct {
 	open      string          // the record of the open transaction
 	committed map[string]bool // by record
 
-	earlier *kept.Command // the last restoration
+	earlier *undelete.Command // the last restoration
 	// The rest is about the last deletion.
 	before    metadata.Partition
 	starts    map[kafka.BrokerID]kafka.Offset // of the logs
@@ -85,7 +85,7 @@ func (m *undeletion) rounds() {
 func (m *undeletion) setUp() {
 	m.boot(m.c.nodes...)
 	m.create(kafka.ConsumerOffsetsTopic, coordinatorPartitions, m.groups)
-	require(m.delete(m.create("off", 1, m.groups).ID) == 0 && !kept.Any(m.image()), "a topic is kept by default")
+	require(m.delete(m.create("off", 1, m.groups).ID) == 0 && !undelete.Any(m.image()), "a topic is kept by default")
 	m.holdFollowers()
 	m.id = m.create(m.name, 1, m.brokers...).ID
 	m.configure(m.name, "retention.ms", -1)
@@ -172,8 +172,8 @@ func (m *undeletion) deleteTopic() {
 	}
 	if m.earlier != nil {
 		m.command(m.earlier.Request())
-		m.command(kept.Command{Deletion: m.earlier.Deletion, Purge: true}.Request())
-		require(m.image().TopicByID(m.id) == nil && kept.Has(m.image(), m.id), "a late command has acted on the next deletion")
+		m.command(undelete.Command{Deletion: m.earlier.Deletion, Purge: true}.Request())
+		require(m.image().TopicByID(m.id) == nil && undelete.Has(m.image(), m.id), "a late command has acted on the next deletion")
 	}
 }
 
@@ -237,10 +237,10 @@ func (m *undeletion) endWithoutTopic() {
 	if m.open == "" {
 		return
 	}
-	o := kept.Outcome{Producer: m.producer, CoordinatorEpoch: scriptedCoordinatorEpoch, Committed: m.chooseOutcome()}
-	if t, ok := kept.Tracking(m.image(), m.name); ok && m.image().Topic(m.name) == nil {
-		for _, o := range []kept.Outcome{o, {Producer: m.producer, Committed: !o.Committed}} {
-			require(m.command(kept.Ending{Topics: []kept.Deletion{t.Deletion()}, Outcome: o}.Request()) == 0, "an outcome was refused")
+	o := undelete.Outcome{Producer: m.producer, CoordinatorEpoch: scriptedCoordinatorEpoch, Committed: m.chooseOutcome()}
+	if t, ok := undelete.Tracking(m.image(), m.name); ok && m.image().Topic(m.name) == nil {
+		for _, o := range []undelete.Outcome{o, {Producer: m.producer, Committed: !o.Committed}} {
+			require(m.command(undelete.Ending{Topics: []undelete.Deletion{t.Deletion()}, Outcome: o}.Request()) == 0, "an outcome was refused")
 		}
 	}
 }
@@ -277,16 +277,16 @@ func (m *undeletion) someBrokers() []*raftNode {
 }
 
 // plan asks brokers for their copies, like highwater undelete.
-func (m *undeletion) plan(asked ...*raftNode) kept.Command {
-	var reports []kept.Report
+func (m *undeletion) plan(asked ...*raftNode) undelete.Command {
+	var reports []undelete.Report
 	promised := false
 	for _, n := range asked {
 		m.run(n)
-		reports = append(reports, n.broker.replicas.Kept(kept.Query{Name: m.name}))
+		reports = append(reports, n.broker.replicas.Kept(undelete.Query{Name: m.name}))
 		promised = promised || slices.Contains(m.unharmed, n.id)
 	}
-	all := kept.Merge(reports).Topics
-	i := slices.IndexFunc(all, func(f kept.Found) bool { return f.ID == m.id })
+	all := undelete.Merge(reports).Topics
+	i := slices.IndexFunc(all, func(f undelete.Found) bool { return f.ID == m.id })
 	require(i >= 0, "the topic is not kept")
 	sources, _ := all[i].Plan()
 	s := sources[0]
@@ -296,10 +296,10 @@ func (m *undeletion) plan(asked ...*raftNode) kept.Command {
 		better := cmp.Or(cmp.Compare(c.LastEpoch, s.LastEpoch), cmp.Compare(c.End, s.End)) > 0
 		require(s.Complete || !better, "%+v is better than %+v", c, s)
 	}
-	return kept.Command{Deletion: all[i].Deletion(), Name: m.name, Sources: sources}
+	return undelete.Command{Deletion: all[i].Deletion(), Name: m.name, Sources: sources}
 }
 
-func (m *undeletion) restore(command kept.Command) {
+func (m *undeletion) restore(command undelete.Command) {
 	s, source := command.Sources[0], m.c.node(command.Sources[0].Broker)
 	taken := m.image().Topic(m.name) != nil
 	if taken {
@@ -325,7 +325,7 @@ func (m *undeletion) restore(command kept.Command) {
 	}
 	m.earlier = &command
 	m.checkMetadata(s)
-	require(m.command(kept.Ending{Topics: []kept.Deletion{command.Deletion}}.Request()) != 0, "an outcome was accepted too late")
+	require(m.command(undelete.Ending{Topics: []undelete.Deletion{command.Deletion}}.Request()) != 0, "an outcome was accepted too late")
 	if m.oneIn(4) {
 		m.sleep(keptCheck)
 	}
@@ -348,7 +348,7 @@ func (m *undeletion) restore(command kept.Command) {
 	m.restore(m.plan(m.someBrokers()...))
 }
 
-func (m *undeletion) checkMetadata(s kept.Source) {
+func (m *undeletion) checkMetadata(s undelete.Source) {
 	p := m.state()
 	require(p.LeaderEpoch > m.before.LeaderEpoch && p.PartitionEpoch > m.before.PartitionEpoch, "the epochs went from %+v to %+v", m.before, p)
 	require(slices.Equal(p.ISR, []kafka.BrokerID{s.Broker}), "logs that nobody has compared are in the ISR %v", p.ISR)
@@ -369,13 +369,13 @@ func (m *undeletion) awaitRecovery() {
 	m.until("the leader's recovery", func() bool { return m.state().Recovery == metadata.Recovered })
 }
 
-func (m *undeletion) checkRecords(s kept.Source) {
+func (m *undeletion) checkRecords(s undelete.Source) {
 	offsets := m.commits()
 	require(offsets[m.name] == m.position, "the group is at %v, and was at %d in %s", offsets, m.position, m.name)
 	m.awaitRecovery()
 	source := m.c.node(s.Broker)
 	if m.oneIn(2) {
-		m.until("the end of the entry", func() bool { return !kept.Has(m.image(), m.id) })
+		m.until("the end of the entry", func() bool { return !undelete.Has(m.image(), m.id) })
 		for _, e := range fatesIn(m.leader().Log()) {
 			require(e.fate != "open" || e.value == m.open, "the restoration has left %v open", e)
 		}
@@ -435,17 +435,17 @@ func (m *undeletion) erase() {
 	m.deleteTopic()
 	require(m.commits()[m.name] == 0, "the offsets of a deleted topic are listed")
 	if m.oneIn(2) {
-		for t := range kept.All(m.image()) {
-			m.command(kept.Command{Deletion: t.Deletion(), Purge: true}.Request())
+		for t := range undelete.All(m.image()) {
+			m.command(undelete.Command{Deletion: t.Deletion(), Purge: true}.Request())
 		}
 	} else {
 		m.configure("", holdKey, true)
 		m.age(24 * time.Hour)
-		require(kept.Has(m.image(), m.id), "metadata that may be outdated has erased a topic")
+		require(undelete.Has(m.image(), m.id), "metadata that may be outdated has erased a topic")
 		m.configure("", holdKey, false)
-		m.until("the end of all entries", func() bool { return !kept.Any(m.image()) })
+		m.until("the end of all entries", func() bool { return !undelete.Any(m.image()) })
 	}
-	require(!kept.Any(m.image()) && m.commits()[m.name] == 0, "an entry or an offset is left")
+	require(!undelete.Any(m.image()) && m.commits()[m.name] == 0, "an entry or an offset is left")
 	for _, n := range m.brokers {
 		m.run(n)
 		m.await("the end of the kept logs", func() string { return unless(deletedDirs(n) == nil, n.id, deletedDirs(n)) })

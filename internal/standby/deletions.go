@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 const (
@@ -65,7 +65,7 @@ type heldDeletions map[kafka.TopicIDPartition][]pair.Deletion
 func (v *View) held() (all, stored heldDeletions) {
 	all, stored = heldDeletions{}, pair.HeldDeletions(v.Image)
 	for id, deletions := range stored { // in any order
-		if v.Image.TopicByID(id.TopicID) != nil || kept.Has(v.Image, id.TopicID) {
+		if v.Image.TopicByID(id.TopicID) != nil || undelete.Has(v.Image, id.TopicID) {
 			all[id] = deletions
 		}
 	}
@@ -133,7 +133,7 @@ func (v *View) decideDeletions(until int64) (decided heldDeletions, later []stri
 	decided = heldDeletions{}
 	for _, h := range all.list() {
 		name := NameOf(v.Image, h.TopicIDPartition)
-		if t, isKept := kept.Get(v.Image, h.TopicID); isKept && !t.Restoring {
+		if t, isKept := undelete.Get(v.Image, h.TopicID); isKept && !t.Restoring {
 			name.Topic = "the deleted topic " + t.Name
 		}
 		for i, d := range h.Deletions {

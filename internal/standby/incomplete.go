@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // IncompleteList has an Incomplete, on a standby and during its promotion.
@@ -96,7 +96,7 @@ func (v *View) incomplete(stored Incomplete) (next Incomplete, fresh bool) {
 		for n := createdOf(v.Image, t); n < len(t.Leaders) && !t.Tiered; n++ {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
 			// A partition begins in the first epoch of its cluster's term, unless it is restored.
-			isNew := t.Leaders[n].Epoch == v.Peer.State.FirstLeaderEpoch && !kept.Has(v.Image, t.ID)
+			isNew := t.Leaders[n].Epoch == v.Peer.State.FirstLeaderEpoch && !undelete.Has(v.Image, t.ID)
 			if _, isNoted := noted[id]; isNoted || !isNew && !v.State.CopyIncomplete {
 				note(id)
 			}
@@ -161,7 +161,7 @@ func (v *View) refilling() []string {
 	names := v.partitions(func(r Report) bool { return r.Incomplete && !r.LostRecords })
 	noted, absent := IncompleteOf(v.Image).Absent, v.lacking().Absent
 	for _, topic := range absent {
-		old := v.LastCatalog != nil && slices.ContainsFunc(v.LastCatalog.Topics, func(t describe.Topic) bool { return t.Name == topic && kept.Has(v.Image, t.ID) })
+		old := v.LastCatalog != nil && slices.ContainsFunc(v.LastCatalog.Topics, func(t describe.Topic) bool { return t.Name == topic && undelete.Has(v.Image, t.ID) })
 		if old || slices.Contains(noted, topic) {
 			names = append(names, topic)
 		}

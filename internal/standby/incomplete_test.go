@@ -9,9 +9,9 @@ import (
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // commit stores the state and the lists of a command, as the controller would.
@@ -112,24 +112,24 @@ func TestEmptiedLogIsNoticedBeforeItsFirstMinute(t *testing.T) {
 }
 
 func TestRevivalWaitsForTheOnlyCopy(t *testing.T) {
-	entry := kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}
-	layout := kept.Layout{Partitions: []kept.Partition{{Replicas: []kafka.BrokerID{1, 2}, InSync: []kafka.BrokerID{1, 2}}}}
+	entry := undelete.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}
+	layout := undelete.Layout{Partitions: []undelete.Partition{{Replicas: []kafka.BrokerID{1, 2}, InSync: []kafka.BrokerID{1, 2}}}}
 	d := metadatatest.NewDelta(t)
 	for _, r := range entry.Write(layout) {
 		metadatatest.Replay(t, d, r)
 	}
 	img, _ := d.Apply()
-	f := func(answered []kafka.BrokerID, copies []kept.Copy, wait string) {
+	f := func(answered []kafka.BrokerID, copies []undelete.Copy, wait string) {
 		t.Helper()
 		v := &View{Image: img, State: pair.State{Role: pair.Standby, CopiedMetadataOffset: 1}}
 		v.Peer = &Answer{Catalog: CatalogOf(imageOf(t, orders("a", "b")...), nil), State: pair.State{Role: pair.Primary}, MinMetadataOffset: 1}
-		v.State.SourceDefaults, v.KeptTopics = v.Peer.Catalog.Defaults, []kept.Found{{Topic: entry, Layout: layout, Answered: answered, Copies: copies}}
+		v.State.SourceDefaults, v.KeptTopics = v.Peer.Catalog.Defaults, []undelete.Found{{Topic: entry, Layout: layout, Answered: answered, Copies: copies}}
 		c, problems := followCatalog(v), fmt.Sprint(v.describeRevivals())
 		if revives := c != nil && len(c.Revivals) == 1; revives != (wait == "") || !strings.Contains(problems, wait) {
 			t.Errorf("the command is %+v, and the problems are %s", c, problems)
 		}
 	}
-	onFirst := []kept.Copy{{Broker: 1, Deletion: 5, End: 200, Intact: true}}
+	onFirst := []undelete.Copy{{Broker: 1, Deletion: 5, End: 200, Intact: true}}
 	f([]kafka.BrokerID{1}, onFirst, "")
 	f([]kafka.BrokerID{1, 2}, nil, "")
 	f([]kafka.BrokerID{1}, nil, "brokers [2]")

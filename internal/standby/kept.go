@@ -16,27 +16,27 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/cut"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // Revival has the copies from which a standby revives a topic.
 type Revival struct {
-	kept.Deletion
+	undelete.Deletion
 	// Sources names, for each partition, the kept log whose broker will lead.
-	Sources []kept.Source
+	Sources []undelete.Source
 }
 
 // Revives reports whether a cluster keeps a topic that a catalog has again.
 func Revives(img *metadata.Image, t describe.Topic) bool {
-	return !t.Tiered && img.TopicByID(t.ID) == nil && kept.Has(img, t.ID)
+	return !t.Tiered && img.TopicByID(t.ID) == nil && undelete.Has(img, t.ID)
 }
 
 // keptOf returns the names under which a cluster keeps topics that a source may have. A catalog
 // doesn't list the source's kept topics, so all count in a cluster that has been in a pair.
 func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
 	live, wasInPair := c.ByID(), pair.Of(img).FirstLeaderEpoch > 0
-	for t := range kept.All(img) {
+	for t := range undelete.All(img) {
 		if !t.Restoring && (wasInPair || live[t.ID] != nil) {
 			names = append(names, t.Name)
 		}
@@ -47,7 +47,7 @@ func keptOf(img *metadata.Image, c *describe.Catalog) (names []string) {
 
 // keptCopies returns the names of the topics that a cluster has deleted as a standby, and keeps.
 func keptCopies(img *metadata.Image) (names []string) {
-	for t := range kept.All(img) {
+	for t := range undelete.All(img) {
 		if t.AtLeast > 0 && !t.Restoring {
 			names = append(names, t.Name)
 		}
@@ -62,7 +62,7 @@ func (v *View) NeedsKept() bool {
 		return v.State.Role == pair.Promoting
 	}
 	revives := func(t describe.Topic) bool { return Revives(v.Image, t) }
-	return kept.Any(v.Image) && MayCopyFrom(v.Peer, v.State) && slices.ContainsFunc(v.Peer.Catalog.Topics, revives)
+	return undelete.Any(v.Image) && MayCopyFrom(v.Peer, v.State) && slices.ContainsFunc(v.Peer.Catalog.Topics, revives)
 }
 
 // revivals plans the revivals for the source's catalog. A topic waits while the only copies of a
@@ -73,7 +73,7 @@ func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.Br
 		if !Revives(v.Image, t) {
 			continue
 		}
-		i := slices.IndexFunc(v.KeptTopics, func(f kept.Found) bool { return f.ID == t.ID })
+		i := slices.IndexFunc(v.KeptTopics, func(f undelete.Found) bool { return f.ID == t.ID })
 		if i < 0 {
 			waiting[t.ID] = nil
 			continue
@@ -89,9 +89,9 @@ func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.Br
 	return ready, waiting
 }
 
-func awaitedBrokers(img *metadata.Image, f *kept.Found, sources []kept.Source) (away []kafka.BrokerID) {
+func awaitedBrokers(img *metadata.Image, f *undelete.Found, sources []undelete.Source) (away []kafka.BrokerID) {
 	for n, s := range sources {
-		mayLoseRecords := s.Missing || f.AtLeast == kept.ForGood && !s.Complete
+		mayLoseRecords := s.Missing || f.AtLeast == undelete.ForGood && !s.Complete
 		for _, id := range f.Partitions[n].Replicas {
 			if mayLoseRecords && img.Broker(id) != nil && !slices.Contains(f.Answered, id) {
 				away = append(away, id)
@@ -136,7 +136,7 @@ func KeptCuts(img *metadata.Image) (cuts []cut.Kept) {
 func keptCutsWith(img *metadata.Image, next cut.Kept) []cut.Kept {
 	earlier := slices.DeleteFunc(KeptCuts(img), func(c cut.Kept) bool { return c.Epoch >= next.Epoch })
 	needed := map[kafka.LeaderEpoch]bool{}
-	for t := range kept.All(img) {
+	for t := range undelete.All(img) {
 		if c := cut.KeptFor(earlier, t.Epoch); c != nil {
 			needed[c.Epoch] = true
 		}

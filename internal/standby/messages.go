@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/log/cut"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // The JSON forms of the types in this file are part of the protocol. Times are in milliseconds.
@@ -165,7 +165,7 @@ type Answer struct {
 	// topics.
 	Cut *cut.Kept `json:",omitempty"`
 	// KeptTopics has the deleted topics whose logs the brokers still keep.
-	KeptTopics *kept.Report `json:"Kept,omitempty"`
+	KeptTopics *undelete.Report `json:"Kept,omitempty"`
 	// Status answers AskStatus.
 	Status *Status `json:",omitempty"`
 	// Plan answers AskOrder and RestoreStep.

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // A planned switch takes these steps, and each cluster takes its own when it sees the other's:
@@ -88,7 +88,7 @@ type View struct {
 	// it.
 	Reports []Report
 	// KeptTopics has the kept topics with their copies, if they were asked for; see NeedsKept.
-	KeptTopics []kept.Found
+	KeptTopics []undelete.Found
 
 	// StateAge is for how long the broker has seen this version of the state. It spaces the writes
 	// of the lists, and limits the receipt's wait for replicas.

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // defaultCompactionLag is among a point's defaults, but a standby doesn't compare it.
@@ -67,7 +67,7 @@ func (r *restorer) checkTarget() {
 	if r.ClusterID == r.order.Point.SourceClusterID {
 		add(&r.Obstacles, "This cluster has the original's cluster id %s, so the original's nodes and backups couldn't tell the two apart. Format a new cluster with another id.", r.ClusterID)
 	}
-	if slices.ContainsFunc(c.Topics, func(t describe.Topic) bool { return kept.Has(img, t.ID) }) {
+	if slices.ContainsFunc(c.Topics, func(t describe.Topic) bool { return undelete.Has(img, t.ID) }) {
 		add(&r.Obstacles, "This cluster keeps deleted topics of the point for highwater undelete. Restore into a new cluster.")
 	}
 	if err := CheckNodes(img); err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -59,7 +59,7 @@ func TestFollowRefuses(t *testing.T) {
 	f(empty, kafkas, "In the source, nodes [1 2 3]")
 
 	var deleted []schema.Record
-	for _, r := range (kept.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}).Write(kept.Layout{Partitions: make([]kept.Partition, 1)}) {
+	for _, r := range (undelete.Topic{ID: metadatatest.TopicID(1), Name: "orders", Epoch: 5}).Write(undelete.Layout{Partitions: make([]undelete.Partition, 1)}) {
 		deleted = append(deleted, r)
 	}
 	f(imageOf(t, deleted...), imageOf(t, orders("a", "b")...), "keeps deleted topics that the source may have too: orders")

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/cluster/hints"
 	"github.com/highwater/highwater/internal/insight/activity"
-	"github.com/highwater/highwater/internal/insight/history"
+	"github.com/highwater/highwater/internal/insight/charts"
 	"github.com/highwater/highwater/internal/insight/isrchanges"
 	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/insight/timeline"
@@ -23,9 +23,9 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/quorum/raft"
@@ -43,13 +43,13 @@ func TestFormats(t *testing.T) {
 	all := pin.Formats{
 		"pair's state":             pin.JSON[pair.State](),
 		"pair's fork":              pin.JSON[pair.Fork](),
-		"kept topic":               pin.JSON[kept.Topic](),
-		"kept layout":              pin.JSON[kept.Layout](),
-		"kept outcome":             pin.JSON[kept.Outcome](),
-		"kept query":               pin.JSON[kept.Query](),
-		"kept report":              pin.JSON[kept.Report](),
-		"kept command":             pin.JSON[kept.Command](),
-		"kept ending":              pin.JSON[kept.Ending](),
+		"kept topic":               pin.JSON[undelete.Topic](),
+		"kept layout":              pin.JSON[undelete.Layout](),
+		"kept outcome":             pin.JSON[undelete.Outcome](),
+		"kept query":               pin.JSON[undelete.Query](),
+		"kept report":              pin.JSON[undelete.Report](),
+		"kept command":             pin.JSON[undelete.Command](),
+		"kept ending":              pin.JSON[undelete.Ending](),
 		"standby query":            pin.JSON[standby.Query](),
 		"standby answer":           pin.JSON[standby.Answer](),
 		"standby command":          pin.JSON[standby.Command](),
@@ -87,8 +87,8 @@ func TestFormats(t *testing.T) {
 		"last decision":            pin.JSON[extension.Decision](),
 		"clients query":            pin.JSON[activity.Query](),
 		"clients report":           pin.JSON[activity.Report](),
-		"history query":            pin.JSON[history.Query](),
-		"history report":           pin.JSON[history.Report](),
+		"history query":            pin.JSON[charts.Query](),
+		"history report":           pin.JSON[charts.Report](),
 		"ISR changes query":        pin.JSON[isrchanges.Query](),
 		"ISR changes page":         pin.JSON[isrchanges.Page](),
 		"timeline query":           pin.JSON[timeline.Query](),
@@ -137,7 +137,7 @@ func remoteSegment(t *testing.T, state tiered.State, notStored ...string) pin.Fo
 // names returns keys, constants, and bytes in hexadecimal.
 func names() map[string]string {
 	id, image := kafka.UUID{1, 15: 2}, metadata.Empty()
-	topic, forks := kept.Topic{ID: id, Name: "t"}, []pair.Fork{{}}
+	topic, forks := undelete.Topic{ID: id, Name: "t"}, []pair.Fork{{}}
 	tp, copyLog := kafka.TopicPartition{Topic: "t", Partition: 3}, mirror.CopyLog{HasEpoch: true, CopyID: id, CopyEpoch: 4}
 	position := mirror.Position{Last: 9, Next: 11, Epoch: 2, TopicID: id, Downstream: 7, Run: 3, End: 20, Copy: mirror.Ledger{
 		Valid: true, ID: id, Epoch: 4, Audited: 21, Written: 22, Since: 23, End: 24, Adopted: 25, Complete: 26, ReusedFrom: 27, ReusedTo: 28,
@@ -147,11 +147,11 @@ func names() map[string]string {
 	logEnd := extension.LogEnd{LeaderEpoch: 4, End: 300, Epochs: []extension.EpochEnd{{Epoch: 2, End: 200}}}
 	logEnd.TopicID, logEnd.Partition = id, 3
 	return map[string]string{
-		"keys of a kept topic": keysOf(append(topic.Write(kept.Layout{}), topic.Ended(image, kept.Outcome{Producer: 7}))),
+		"keys of a kept topic": keysOf(append(topic.Write(undelete.Layout{}), topic.Ended(image, undelete.Outcome{Producer: 7}))),
 		"keys of a pair":       keysOf(new(pair.State).Write(image, map[pair.List][]pair.Fork{pair.Receipt: forks, pair.Rewinds: forks, standby.ReachedEnds: forks})),
 		"keys of a replacement": words(safeguard.Notes.Name, safeguard.ObstacleNote, safeguard.AnyUncleanNote,
 			safeguard.NoteKey(safeguard.MoveNote, id, 3), safeguard.NoteKey(safeguard.UncleanNote, id, 3)),
-		"special numbers": words(kept.ForGood, pair.UnknownEnd, extension.RepairReplicaID),
+		"special numbers": words(undelete.ForGood, pair.UnknownEnd, extension.RepairReplicaID),
 		"roles":           words(pair.None, pair.Primary, pair.Frozen, pair.Standby, pair.Promoting, pair.Fenced),
 		"standby's verbs": words(standby.Follow, standby.Switch, standby.Promote, standby.Rejoin, standby.Detach),
 		"standby's queries": words(standby.AskStatus, standby.AskOrder, standby.AskState, standby.AskCurrent, standby.AskCatalog,

@@ -3,8 +3,8 @@ package admin
 import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // warnOfUnguarded names the broker configs that were stored, but guard nothing.
@@ -21,8 +21,8 @@ func (t *configsTool) warnOfUnguarded(added []client.Property) {
 			t.Env.Errorf("Warning: the patterns were not compared with the topics: %v", err)
 			continue
 		}
-		for _, pattern := range kept.Unmatched(safeguard.Parse(p.Key, &p.Value).List, topics) {
-			t.Env.Errorf("Warning: '%s' matches no topic that you can see. %s", pattern, kept.UnmatchedAdvice)
+		for _, pattern := range undelete.Unmatched(safeguard.Parse(p.Key, &p.Value).List, topics) {
+			t.Env.Errorf("Warning: '%s' matches no topic that you can see. %s", pattern, undelete.UnmatchedAdvice)
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 const aboutUndelete = `Brings a deleted topic back, with its records, offsets, configs and the groups' commits.
@@ -37,7 +37,7 @@ func RunUndelete(e *tool.Env) int { return runMaintenance(e, undeleteCommand) }
 
 type undeleter struct {
 	*maintenance
-	kept.Report
+	undelete.Report
 	silent []string // why brokers have not reported
 }
 
@@ -75,7 +75,7 @@ func undeleteCommand(m *maintenance) error {
 	if err := u.read(topic); err != nil {
 		return err
 	}
-	u.Topics = slices.DeleteFunc(u.Topics, func(f kept.Found) bool { return m.Has(idOption) && f.ID.String() != id })
+	u.Topics = slices.DeleteFunc(u.Topics, func(f undelete.Found) bool { return m.Has(idOption) && f.ID.String() != id })
 	switch {
 	case m.Has(list):
 		u.list()
@@ -101,22 +101,22 @@ func (u *undeleter) read(name string) error {
 		if err != nil {
 			return false, fmt.Errorf("list the brokers: %w", err)
 		}
-		var reports []kept.Report
+		var reports []undelete.Report
 		settled := true
 		u.silent = nil
 		for _, b := range c.Brokers {
 			r, err := u.report(b, name)
-			if errors.Is(err, kept.ErrDenied) {
+			if errors.Is(err, undelete.ErrDenied) {
 				return false, err
 			} else if err != nil {
 				u.silent = append(u.silent, fmt.Sprintf("broker %d: %v", b.NodeID, err))
-				settled = settled && (b.IsFenced || errors.Is(err, kept.ErrUnsupported))
+				settled = settled && (b.IsFenced || errors.Is(err, undelete.ErrUnsupported))
 			} else {
 				reports = append(reports, r)
 			}
 		}
-		u.Report = kept.Merge(reports)
-		settled = settled && !slices.ContainsFunc(u.Topics, func(f kept.Found) bool { return len(f.Answered) < len(reports) })
+		u.Report = undelete.Merge(reports)
+		settled = settled && !slices.ContainsFunc(u.Topics, func(f undelete.Found) bool { return len(f.Answered) < len(reports) })
 		done := settled || waited > keptPatience
 		if done && reports == nil {
 			return false, fmt.Errorf("no broker reports its kept topics; %s", u.someOf(u.silent))
@@ -125,15 +125,15 @@ func (u *undeleter) read(name string) error {
 	})
 }
 
-func (u *undeleter) report(b kmsg.DescribeClusterResponseBroker, name string) (kept.Report, error) {
+func (u *undeleter) report(b kmsg.DescribeClusterResponseBroker, name string) (undelete.Report, error) {
 	if b.IsFenced {
-		return kept.Report{}, errors.New("it is down")
+		return undelete.Report{}, errors.New("it is down")
 	}
-	resp, err := u.ask(b.Host, b.Port, kept.Query{Name: name}.Request())
+	resp, err := u.ask(b.Host, b.Port, undelete.Query{Name: name}.Request())
 	if err != nil {
-		return kept.Report{}, err
+		return undelete.Report{}, err
 	}
-	return kept.ReportOf(resp)
+	return undelete.ReportOf(resp)
 }
 
 func (u *undeleter) ask(host string, port int32, req kmsg.Request) (kmsg.Response, error) {
@@ -185,7 +185,7 @@ func (u *undeleter) printSilent() {
 	}
 }
 
-func (u *undeleter) purge(f *kept.Found) error {
+func (u *undeleter) purge(f *undelete.Found) error {
 	u.Env.Printf("Plan: erase %s, deleted at %s, for good: %d bytes on all brokers, its configs and the groups' commits.\n", f.Name, moment(f.Deleted), f.Bytes())
 	if f.Tiered() {
 		u.Env.Println("Also erase all its records in remote storage, which are not counted in these bytes.")
@@ -194,7 +194,7 @@ func (u *undeleter) purge(f *kept.Found) error {
 	if u.silent != nil {
 		u.Env.Println("They erase them when they return. One that has missed the deletion too renames them to -stray; remove those yourself.")
 	}
-	if err := u.send(kept.Command{Deletion: f.Deletion(), Purge: true}); err != nil {
+	if err := u.send(undelete.Command{Deletion: f.Deletion(), Purge: true}); err != nil {
 		return err
 	}
 	u.Env.Printf("Purged %s.\n", f.Name)
@@ -202,7 +202,7 @@ func (u *undeleter) purge(f *kept.Found) error {
 }
 
 // send passes a command to the controller, once the operator has confirmed it.
-func (u *undeleter) send(c kept.Command) error {
+func (u *undeleter) send(c undelete.Command) error {
 	if err := u.confirm(); err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (u *undeleter) send(c kept.Command) error {
 	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return clusterview.NeedsACL("Alter", err)
 	} else if extension.Undelete.Get(&resp.UnknownTags) == nil {
-		return fmt.Errorf("the active controller: %w", kept.ErrUnsupported)
+		return fmt.Errorf("the active controller: %w", undelete.ErrUnsupported)
 	}
 	u.resume = ""
 	return nil

@@ -12,10 +12,10 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
-func (u *undeleter) restore(f *kept.Found, name string) error {
+func (u *undeleter) restore(f *undelete.Found, name string) error {
 	if _, t, err := u.describe(name); err != nil {
 		return err
 	} else if t.ErrorCode == 0 && t.TopicID != f.ID {
@@ -62,7 +62,7 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 	if err := u.permit("restore "+f.Name, verdict); err != nil {
 		return err
 	}
-	if err := u.send(kept.Command{Deletion: f.Deletion(), Name: name, Sources: sources}); err != nil {
+	if err := u.send(undelete.Command{Deletion: f.Deletion(), Name: name, Sources: sources}); err != nil {
 		return err
 	}
 	u.resume = "The topic exists again. highwater doctor shows its state."
@@ -76,7 +76,7 @@ func (u *undeleter) restore(f *kept.Found, name string) error {
 	return nil
 }
 
-func whyIncomplete(f *kept.Found, partition int, s kept.Source) string {
+func whyIncomplete(f *undelete.Found, partition int, s undelete.Source) string {
 	p := f.Partitions[partition]
 	text, better := fmt.Sprintf("partition %d may be incomplete: ", partition), p.InSync
 	switch {

@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
-	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 const aboutCheck = `Says what would block a migration from ZooKeeper, and how to begin. Changes nothing.
@@ -99,7 +99,7 @@ func (k *checker) checkFile() bool {
 	if len(f.Voters) == 1 {
 		k.note("There is only one controller. While it is down, no leader can change. Use three")
 	}
-	for _, key := range zookeeper.UnknownKeys(f.StaticMap()) {
+	for _, key := range zkclient.UnknownKeys(f.StaticMap()) {
 		k.note("Nothing reads the key %s", key)
 	}
 	if _, ok := f.Protocols[f.InterBrokerListener]; !ok {

@@ -20,13 +20,13 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 	"github.com/highwater/highwater/internal/zookeeper/znode"
-	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // world contains the tool's ways to the cluster. Tests have their own.
 type world struct {
-	zooKeeper func(zookeeper.Options) zooKeeper
+	zooKeeper func(zkclient.Options) zooKeeper
 	nodes     func(peer.Security) nodes
 	image     func(dir string) (*metadata.Image, error)
 }
@@ -50,7 +50,7 @@ const patience = 5 * time.Second
 var noLog = slog.New(slog.DiscardHandler)
 
 var realWorld = world{
-	zooKeeper: func(o zookeeper.Options) zooKeeper { return zookeeper.New(o, noLog) },
+	zooKeeper: func(o zkclient.Options) zooKeeper { return zkclient.New(o, noLog) },
 	nodes: func(s peer.Security) nodes {
 		return peer.New(peer.Config{ClientID: "highwater-migrate", Security: s, ConnectTimeout: patience, Timeout: 2 * patience}, noLog)
 	},
@@ -90,7 +90,7 @@ func (e *invalidFile) Error() string {
 
 // openZooKeeper sets c.zk. It doesn't connect yet.
 func (c *command) openZooKeeper() error {
-	o, err := zookeeper.OptionsOf(c.file.StaticMap())
+	o, err := zkclient.OptionsOf(c.file.StaticMap())
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.path, err)
 	}

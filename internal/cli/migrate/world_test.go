@@ -26,10 +26,10 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 	"github.com/highwater/highwater/internal/zookeeper/znode"
 	"github.com/highwater/highwater/internal/zookeeper/znode/znodetest"
-	"github.com/highwater/highwater/internal/zookeeper/zookeeper"
 )
 
 // These are from the recorded trees.
@@ -139,7 +139,7 @@ func (c *cluster) run(command string, status int, parts ...string) string {
 	file := tooltest.WriteIn(c.t, c.dir, "controller.properties", text.String())
 	args := strings.Fields(strings.Replace(command, "FILE", file, 1))
 	w := world{
-		zooKeeper: func(zookeeper.Options) zooKeeper { return c },
+		zooKeeper: func(zkclient.Options) zooKeeper { return c },
 		nodes:     func(s peer.Security) nodes { c.security = append(c.security, s); return c },
 		image: func(string) (*metadata.Image, error) {
 			if c.log == nil {

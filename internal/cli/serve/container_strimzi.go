@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/node/format"
-	"github.com/highwater/highwater/internal/node/strimzi"
+	"github.com/highwater/highwater/internal/node/strimzipod"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -21,10 +21,10 @@ func runStrimzi(e *tool.Env, file string) int {
 	if err != nil {
 		return fatalStart(early, err, file)
 	}
-	pod := strimzi.Pod{Dir: strimzi.ConfigDir, Name: os.Getenv("HOSTNAME"), Cluster: os.Getenv("KAFKA_CLUSTER_NAME"), Data: tool.Providers.Kubernetes}
-	agent := &strimzi.Agent{Broker: c.IsBroker}
+	pod := strimzipod.Pod{Dir: strimzipod.ConfigDir, Name: os.Getenv("HOSTNAME"), Cluster: os.Getenv("KAFKA_CLUSTER_NAME"), Data: tool.Providers.Kubernetes}
+	agent := &strimzipod.Agent{Broker: c.IsBroker}
 	defer agent.Close()
-	if _, err = agent.Listen(strimzi.ProbeAddress, nil); err == nil {
+	if _, err = agent.Listen(strimzipod.ProbeAddress, nil); err == nil {
 		err = prepareVolumes(early, pod, c, file)
 	}
 	if err != nil {
@@ -33,7 +33,7 @@ func runStrimzi(e *tool.Env, file string) int {
 
 	secure, err := pod.AgentTLS()
 	if err == nil {
-		_, err = agent.Listen(strimzi.OperatorAddress, secure)
+		_, err = agent.Listen(strimzipod.OperatorAddress, secure)
 	}
 	if err != nil {
 		early.Log().Line("WARN", "highwater", fmt.Sprintf("Port 8443 stays closed, so the operator may interrupt a long recovery: %v", err))
@@ -51,18 +51,18 @@ func runStrimzi(e *tool.Env, file string) int {
 }
 
 // prepareVolumes formats new volumes, and moves the metadata log if the operator asks for that.
-func prepareVolumes(e *tool.Env, pod strimzi.Pod, c *config.Broker, file string) error {
+func prepareVolumes(e *tool.Env, pod strimzipod.Pod, c *config.Broker, file string) error {
 	options, err := pod.FormatOptions()
 	if err != nil {
 		return err
 	}
-	v := strimzi.Volumes{
+	v := strimzipod.Volumes{
 		FS: osfs.New(""), Dirs: format.Dirs(c), MetadataDir: c.MetadataLogDir, Controller: c.IsController,
 		Unique: func() [16]byte { return client.RandomUUID() },
 		Warn:   func(text string) { e.Log().Line("WARN", "highwater", text) },
 	}
 	for _, dir := range v.Dirs {
-		if err := strimzi.CheckOwner(dir); err != nil {
+		if err := strimzipod.CheckOwner(dir); err != nil {
 			return err
 		}
 	}

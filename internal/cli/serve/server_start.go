@@ -29,7 +29,7 @@ import (
 	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/observe/monitor"
 	"github.com/highwater/highwater/internal/tiered/readcache"
-	"github.com/highwater/highwater/internal/transport/cut"
+	"github.com/highwater/highwater/internal/transport/blackhole"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -69,7 +69,7 @@ options:
 		case a == StopAtEOF:
 			untilEOF = true
 		case a == CutByInput:
-			run.network = cut.New(func(port int) int { return port })
+			run.network = blackhole.New(func(port int) int { return port })
 		case strings.HasPrefix(a, logTo):
 			run.stdout = strings.TrimPrefix(a, logTo)
 		default:
@@ -134,7 +134,7 @@ options:
 
 // obeyCuts applies the lines of CutByInput until the input ends. In the network, this node is 0,
 // and each port is a node of its own.
-func obeyCuts(in io.Reader, network *cut.Network) {
+func obeyCuts(in io.Reader, network *blackhole.Network) {
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		var port int
 		if _, err := fmt.Sscanf(lines.Text(), "cut %d", &port); err == nil {
@@ -148,7 +148,7 @@ func obeyCuts(in io.Reader, network *cut.Network) {
 // runOptions is how a node runs, apart from its configuration.
 type runOptions struct {
 	logOptions
-	network *cut.Network         // nil without CutByInput
+	network *blackhole.Network   // nil without CutByInput
 	started func(*config.Broker) // may be nil
 	// following is node.Options.Following.
 	following func(func() monitor.Progress)

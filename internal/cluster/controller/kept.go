@@ -1,6 +1,6 @@
 package controller
 
-// This file protects topics from deletion, and maintains the entries of package kept.
+// This file protects topics from deletion, and maintains the entries of package undelete.
 
 import (
 	"slices"
@@ -15,12 +15,12 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
-func keptNote(text string, t kept.Topic, args ...any) Notice {
+func keptNote(text string, t undelete.Topic, args ...any) Notice {
 	return Notice{text, append([]any{"topic", t.Name, "topicId", t.ID.String()}, args...)}
 }
 
@@ -40,14 +40,14 @@ type deletions struct {
 	c          *Controller
 	x          *Context
 	keep       time.Duration
-	protection kept.Protection
+	protection undelete.Protection
 	invalid    error // of the patterns; Kafka's controller stores any
 }
 
 func newDeletions(c *Controller, x *Context) *deletions {
 	s := safeguard.Of(c.Image())
 	d := &deletions{c: c, x: x, keep: s.KeepDeleted}
-	d.protection, d.invalid = kept.NewProtection(s.ProtectedTopics)
+	d.protection, d.invalid = undelete.NewProtection(s.ProtectedTopics)
 	return d
 }
 
@@ -73,11 +73,11 @@ func (d *deletions) add(t *metadata.Topic) error {
 	if err := d.x.admit(t.Len()); err != nil {
 		return err
 	}
-	if earlier, ok := kept.Get(img, t.ID); ok {
+	if earlier, ok := undelete.Get(img, t.ID); ok {
 		d.Records = appendConfigs(d.Records, earlier.Erase(img)...)
 	}
 	if keeps {
-		k, layout := kept.Of(img, t, d.x.Now.UnixMilli())
+		k, layout := undelete.Of(img, t, d.x.Now.UnixMilli())
 		k.Retention, k.Unmixed = d.keep.Milliseconds(), safeguard.Ignoring(img) == nil
 		d.Records = appendConfigs(d.Records, k.Write(layout)...)
 		d.Notices = append(d.Notices, keptNote("keeping deleted topic for highwater undelete", k, "until", d.x.Now.Add(d.keep).UTC(), "principal", d.x.Principal))
@@ -95,7 +95,7 @@ func checkProtection(ch configChange, before string) error {
 	}
 	old := safeguard.Parse(ch.name, &before).List
 	for _, pattern := range safeguard.Parse(ch.name, ch.value).List {
-		if err := kept.CheckPattern(pattern); err != nil && !slices.Contains(old, pattern) {
+		if err := undelete.CheckPattern(pattern); err != nil && !slices.Contains(old, pattern) {
 			return kerr.InvalidConfig.With("%s: %v", ch.name, err)
 		}
 	}
@@ -111,7 +111,7 @@ type keeper struct {
 // takeName returns the records that go with giving a name to the topic id. From then on, that topic
 // gets the transaction markers for the name.
 func (k *keeper) takeName(name string, id kafka.TopicID) (records []Record) {
-	for _, t := range kept.Named(k.c.Image(), name) {
+	for _, t := range undelete.Named(k.c.Image(), name) {
 		if t.ID != id && !t.Untracked {
 			t.Untracked = true
 			records = appendConfigs(records, t.Record())
@@ -123,7 +123,7 @@ func (k *keeper) takeName(name string, id kafka.TopicID) (records []Record) {
 // stopTracking returns the records that go with becoming a standby. From then on, the coordinators
 // of the other cluster end the transactions, and save no outcomes here.
 func (k *keeper) stopTracking() (records []Record) {
-	for entry := range kept.All(k.c.Image()) {
+	for entry := range undelete.All(k.c.Image()) {
 		if !entry.Untracked {
 			entry.Untracked = true
 			records = appendConfigs(records, entry.Record())
@@ -133,16 +133,16 @@ func (k *keeper) stopTracking() (records []Record) {
 }
 
 // entry returns the entry of a deletion that has been neither undone nor made final.
-func (k *keeper) entry(d kept.Deletion) (kept.Topic, bool) {
-	t, ok := kept.Get(k.c.Image(), d.ID)
+func (k *keeper) entry(d undelete.Deletion) (undelete.Topic, bool) {
+	t, ok := undelete.Get(k.c.Image(), d.ID)
 	return t, ok && t.Epoch == d.Epoch && !t.Restoring
 }
 
-// handle handles the requests that carry a message of package kept.
+// handle handles the requests that carry a message of package undelete.
 func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 	switch q := req.(type) {
 	case *kmsg.AlterPartitionAssignmentsRequest:
-		var command kept.Command
+		var command undelete.Command
 		ok = extension.Undelete.GetJSON(&q.UnknownTags, &command)
 		if ok {
 			resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
@@ -156,7 +156,7 @@ func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 		if len(q.Topics) > 0 {
 			break
 		}
-		var e kept.Ending
+		var e undelete.Ending
 		ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e)
 		if ok {
 			e.Time = x.Now.UnixMilli()
@@ -168,7 +168,7 @@ func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
 
 // saveOutcome refuses a coordinator whose metadata is outdated. It tries again, and then finds the
 // leaders of a restored topic.
-func (k *keeper) saveOutcome(req kmsg.Request, e kept.Ending) Result {
+func (k *keeper) saveOutcome(req kmsg.Request, e undelete.Ending) Result {
 	var records []Record
 	for _, d := range e.Topics {
 		t, ok := k.entry(d)
@@ -182,11 +182,11 @@ func (k *keeper) saveOutcome(req kmsg.Request, e kept.Ending) Result {
 	return Result{Records: records, Response: req.ResponseKind()}
 }
 
-func (k *keeper) undelete(x *Context, command kept.Command) (Result, error) {
+func (k *keeper) undelete(x *Context, command undelete.Command) (Result, error) {
 	img := k.c.Image()
 	t, ok := k.entry(command.Deletion)
 	switch live := img.TopicByID(command.ID); {
-	case live != nil && !command.Purge && live.Name == command.Name, live == nil && command.Purge && !kept.Has(img, command.ID):
+	case live != nil && !command.Purge && live.Name == command.Name, live == nil && command.Purge && !undelete.Has(img, command.ID):
 		return Result{}, nil // a repetition
 	case live != nil:
 		return Result{}, kerr.TopicAlreadyExists.With("The topic has been restored as '%s'.", live.Name)
@@ -202,7 +202,7 @@ func (k *keeper) undelete(x *Context, command kept.Command) (Result, error) {
 }
 
 // restore creates a kept topic again, in one batch with its configs.
-func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.Source) (Result, error) {
+func (k *keeper) restore(x *Context, t undelete.Topic, name string, sources []undelete.Source) (Result, error) {
 	img := k.c.Image()
 	layout, ok := t.Layout(img)
 	if !ok || len(sources) != len(layout.Partitions) {
@@ -249,7 +249,7 @@ func (k *keeper) restore(x *Context, t kept.Topic, name string, sources []kept.S
 }
 
 // partitionRecord creates a kept partition again, with only its source in sync.
-func (k *keeper) partitionRecord(id kafka.TopicID, n int32, p kept.Partition, s kept.Source, epoch kafka.LeaderEpoch) Record {
+func (k *keeper) partitionRecord(id kafka.TopicID, n int32, p undelete.Partition, s undelete.Source, epoch kafka.LeaderEpoch) Record {
 	replicas := withoutAll(p.Replicas, p.Adding) // this cancels a reassignment
 	if !slices.Contains(replicas, s.Broker) {
 		replicas = append(replicas, s.Broker)
@@ -262,7 +262,7 @@ func (k *keeper) partitionRecord(id kafka.TopicID, n int32, p kept.Partition, s 
 
 // mayLackOutcomes reports whether a transaction without an outcome can't be taken to be alive.
 // Time alone proves nothing: its coordinator may have been down with a commit under way.
-func (k *keeper) mayLackOutcomes(now time.Time, t kept.Topic) bool {
+func (k *keeper) mayLackOutcomes(now time.Time, t undelete.Topic) bool {
 	allTimedOut := k.c.opt.Config != nil && now.Sub(time.UnixMilli(t.Deleted)) > k.c.opt.Config.TransactionMaxTimeout()
 	mayHaveEndedUnnoted := !t.Unmixed && allTimedOut
 	return mayHaveEndedUnnoted || safeguard.Ignoring(k.c.Image()) != nil
@@ -273,7 +273,7 @@ const keptInterval = 5 * time.Second
 
 // watch starts these checks if there is an entry.
 func (k *keeper) watch(now time.Time) {
-	if k.due.IsZero() && kept.Any(k.c.Image()) {
+	if k.due.IsZero() && undelete.Any(k.c.Image()) {
 		k.due = now.Add(keptInterval)
 	}
 }
@@ -281,7 +281,7 @@ func (k *keeper) watch(now time.Time) {
 // noticeNodes makes the check due at once if a node saves no outcomes. That node may be gone before
 // the next regular check.
 func (k *keeper) noticeNodes(now time.Time) {
-	if img := k.c.Image(); kept.Any(img) && safeguard.Ignoring(img) != nil {
+	if img := k.c.Image(); undelete.Any(img) && safeguard.Ignoring(img) != nil {
 		k.due = now
 	}
 }
@@ -295,7 +295,7 @@ func (k *keeper) expire(now time.Time) (res Result) {
 	text, set := img.ConfigValue(clusterDefaults, safeguard.KeepDeletedKey)
 	_, invalid := config.BrokerTable.Lookup(safeguard.KeepDeletedKey).Parse(text)
 	unreadable := set && invalid != nil // Kafka stores any value, and it may mean longer
-	for t := range kept.All(img) {
+	for t := range undelete.All(img) {
 		if !set || unreadable { // AlterConfigs removes every key that it doesn't repeat
 			keep = duration.Millis(t.Retention)
 		}

@@ -9,20 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/standby"
 )
 
 // withKeptTopic has deleted t, whose replica on broker 2 was out of sync.
-func withKeptTopic(t *testing.T) (*cluster, kept.Topic) {
+func withKeptTopic(t *testing.T) (*cluster, undelete.Topic) {
 	k := sitesWith(t, 1, 2)
 	k.alterISR(1, "t", 0, 1)
 	k.setSafeguard(safeguard.KeepDeletedKey, "60000", "")
 	k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
-	return k, kept.Named(k.c.Image(), "t")[0]
+	return k, undelete.Named(k.c.Image(), "t")[0]
 }
 
 // storeAsKafka sets a config of the cluster without any check.
@@ -31,19 +31,19 @@ func (k *cluster) storeAsKafka(key, value string) {
 }
 
 func TestImpossibleSources(t *testing.T) {
-	f := func(s kept.Source, restored bool) {
+	f := func(s undelete.Source, restored bool) {
 		t.Helper()
 		k, entry := withKeptTopic(t)
-		k.do(kept.Command{Deletion: entry.Deletion(), Name: "t", Sources: []kept.Source{s}}.Request())
+		k.do(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{s}}.Request())
 		if got := k.c.Image().Topic("t") != nil; got != restored {
 			t.Errorf("%+v: restored is %t", s, got)
 		}
 	}
-	f(kept.Source{Broker: 1, Complete: true}, true)
-	f(kept.Source{Broker: 2, LastEpoch: 1000}, true)
-	f(kept.Source{Broker: 2, Complete: true}, false)
-	f(kept.Source{Broker: 1, Complete: true, Missing: true}, false)
-	f(kept.Source{Broker: 1, LastEpoch: math.MaxInt32 - 1}, false)
+	f(undelete.Source{Broker: 1, Complete: true}, true)
+	f(undelete.Source{Broker: 2, LastEpoch: 1000}, true)
+	f(undelete.Source{Broker: 2, Complete: true}, false)
+	f(undelete.Source{Broker: 1, Complete: true, Missing: true}, false)
+	f(undelete.Source{Broker: 1, LastEpoch: math.MaxInt32 - 1}, false)
 }
 
 func TestOnlyValidRetentionErases(t *testing.T) {
@@ -52,7 +52,7 @@ func TestOnlyValidRetentionErases(t *testing.T) {
 		t.Helper()
 		k.storeAsKafka(safeguard.KeepDeletedKey, value)
 		k.apply(k.c.keeper.expire(k.now.Add(age)))
-		if got := kept.Has(k.c.Image(), entry.ID); got != want {
+		if got := undelete.Has(k.c.Image(), entry.ID); got != want {
 			t.Errorf("with %s, kept is %t after %s", value, got, age)
 		}
 	}
@@ -96,7 +96,7 @@ func TestKeptTopicOutlivesItsConfig(t *testing.T) {
 		}
 		for _, age := range []time.Duration{keep - time.Second, keep} {
 			k.apply(k.c.keeper.expire(k.now.Add(age)))
-			if got := kept.Has(k.c.Image(), entry.ID); got != (age < keep) {
+			if got := undelete.Has(k.c.Image(), entry.ID); got != (age < keep) {
 				t.Errorf("after %v of %v, kept is %t", age, keep, got)
 			}
 		}
@@ -106,7 +106,7 @@ func TestKeptTopicOutlivesItsConfig(t *testing.T) {
 func TestNoRestorationAsInternalTopic(t *testing.T) {
 	const name = "__consumer_offsets"
 	k, entry := withKeptTopic(t)
-	k.do(kept.Command{Deletion: entry.Deletion(), Name: name, Sources: []kept.Source{{Broker: 1}}}.Request())
+	k.do(undelete.Command{Deletion: entry.Deletion(), Name: name, Sources: []undelete.Source{{Broker: 1}}}.Request())
 	if k.c.Image().Topic(name) != nil {
 		t.Error("it was restored")
 	}
@@ -116,8 +116,8 @@ func TestNoRestorationAsInternalTopic(t *testing.T) {
 func TestAgeEndsNoTransaction(t *testing.T) {
 	k, entry := withKeptTopic(t)
 	k.now = k.now.Add(2 * k.c.opt.Config.TransactionMaxTimeout())
-	k.do(kept.Command{Deletion: entry.Deletion(), Name: "t", Sources: []kept.Source{{Broker: 1}}}.Request())
-	if got, ok := kept.Get(k.c.Image(), entry.ID); !ok || !got.Restoring || got.Untracked {
+	k.do(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{{Broker: 1}}}.Request())
+	if got, ok := undelete.Get(k.c.Image(), entry.ID); !ok || !got.Restoring || got.Untracked {
 		t.Errorf("after a late restoration, the entry is %+v", got)
 	}
 }
@@ -131,7 +131,7 @@ func TestRestorationOfTieredTopic(t *testing.T) {
 		k.setSafeguard(safeguard.KeepDeletedKey, "60000", "")
 		k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
 		k.apply(Result{Records: appendConfigs(nil, pair.State{Role: role}.Record())})
-		command := kept.Command{Deletion: kept.Named(k.c.Image(), "t")[0].Deletion(), Name: "t", Sources: []kept.Source{{Broker: 1}}}
+		command := undelete.Command{Deletion: undelete.Named(k.c.Image(), "t")[0].Deletion(), Name: "t", Sources: []undelete.Source{{Broker: 1}}}
 		resp := k.do(command.Request()).(*kmsg.AlterPartitionAssignmentsResponse)
 		if k.c.Image().Topic("t") != nil {
 			t.Errorf("with the role %q, it was restored", role)
@@ -154,7 +154,7 @@ func TestStandbyTracksNoOutcomes(t *testing.T) {
 			t.Fatal(err)
 		}
 		k.apply(res)
-		if got, ok := kept.Get(k.c.Image(), entry.ID); !ok || got.Untracked != untracked {
+		if got, ok := undelete.Get(k.c.Image(), entry.ID); !ok || got.Untracked != untracked {
 			t.Errorf("as %v, the entry is %+v", role, got)
 		}
 	}
@@ -178,7 +178,7 @@ func TestKeptTopicNoticesKafkaAtOnce(t *testing.T) {
 		for !k.c.Deadline().After(k.now) {
 			k.apply(k.c.Tick(k.now))
 		}
-		if entry, ok := kept.Get(k.c.Image(), entry.ID); !ok || entry.Unmixed || entry.Retention != 60000 {
+		if entry, ok := undelete.Get(k.c.Image(), entry.ID); !ok || entry.Unmixed || entry.Retention != 60000 {
 			t.Errorf("after a %T, with failover=%t, the entry is %+v", registration, failover, entry)
 		}
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/standby"
 )
@@ -134,7 +134,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 			copied = copied || isCopy(u.Name)
 		}
 	case *kmsg.AlterPartitionAssignmentsRequest:
-		var command kept.Command
+		var command undelete.Command
 		if !s.Role.Serves() && extension.Undelete.GetJSON(&q.UnknownTags, &command) && !command.Purge {
 			return kerr.InvalidRequest.With("Only a primary can restore a topic. Run highwater standby switch first.")
 		}
@@ -284,7 +284,7 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 	var partitions []Record // they follow the configs, so that no log begins without them
 	for _, t := range d.GrowTopics {
 		have := 0
-		earlier, wasKept := kept.Get(img, t.ID)
+		earlier, wasKept := undelete.Get(img, t.ID)
 		if own := img.TopicByID(t.ID); own != nil {
 			have = own.Len()
 		} else if err := c.names.checkNew(img, t.Name); err != nil {
@@ -323,7 +323,7 @@ func (p *pairing) copyCatalog(x *Context, command *standby.Command, res *Result)
 
 // revives reports whether this cluster has kept logs for a topic that its source has restored.
 func (p *pairing) revives(t describe.Topic) bool {
-	entry, _ := kept.Get(p.c.Image(), t.ID)
+	entry, _ := undelete.Get(p.c.Image(), t.ID)
 	layout, ok := entry.Layout(p.c.Image())
 	return standby.Revives(p.c.Image(), t) && ok && len(layout.Partitions) <= maxKeptPartitions
 }
@@ -334,7 +334,7 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 	if err := c.names.checkNew(img, t.Name); err != nil {
 		return err
 	}
-	entry, _ := kept.Get(img, t.ID)
+	entry, _ := undelete.Get(img, t.ID)
 	layout, _ := entry.Layout(img)
 	sources := p.sourcesOf(entry, layout, command)
 	records := appendConfigs(c.keeper.takeName(t.Name, t.ID), entry.Erase(img)...) // its outcomes are outdated
@@ -353,7 +353,7 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 		records = append(records, c.keeper.partitionRecord(t.ID, int32(i), layout.Partitions[i], s, epoch+standby.EpochMargin))
 		sources[i].Complete = true // or a leader would abort what the source or a cut commits
 	}
-	if entry.AtLeast == kept.ForGood { // only this cluster may have some of its records
+	if entry.AtLeast == undelete.ForGood { // only this cluster may have some of its records
 		command.State.MayHaveDivergedAt = max(x.Now.UnixMilli(), command.State.CaughtUpAt+1)
 	}
 	entry.Restoring, entry.Untracked, layout.Sources = true, false, sources
@@ -364,7 +364,7 @@ func (p *pairing) revive(t describe.Topic, d *standby.Changes, command *standby.
 
 // sourcesOf returns a command's plan for a revival. Without one, as in a restore, any active
 // replica leads with the log that it has.
-func (p *pairing) sourcesOf(entry kept.Topic, layout kept.Layout, command *standby.Command) []kept.Source {
+func (p *pairing) sourcesOf(entry undelete.Topic, layout undelete.Layout, command *standby.Command) []undelete.Source {
 	for _, r := range command.Revivals {
 		if r.Deletion == entry.Deletion() && len(r.Sources) == len(layout.Partitions) {
 			return r.Sources
@@ -376,20 +376,20 @@ func (p *pairing) sourcesOf(entry kept.Topic, layout kept.Layout, command *stand
 			active = append(active, b.ID)
 		}
 	}
-	return kept.Plan(entry, layout, active, nil)
+	return undelete.Plan(entry, layout, active, nil)
 }
 
 // keep deletes a topic that the source lacks, and keeps it for a day. If a former primary has it,
 // this may be the only copy, so it stays until somebody purges it.
 func (p *pairing) keep(x *Context, t *metadata.Topic, res *Result) {
 	img := p.c.Image()
-	if earlier, ok := kept.Get(img, t.ID); ok {
+	if earlier, ok := undelete.Get(img, t.ID); ok {
 		res.Records = appendConfigs(res.Records, earlier.Erase(img)...)
 	}
-	k, layout := kept.Of(img, t, x.Now.UnixMilli())
+	k, layout := undelete.Of(img, t, x.Now.UnixMilli())
 	k.Untracked, k.AtLeast = true, (24 * time.Hour).Milliseconds()
 	if p.state().CopiedMetadataOffset == 0 {
-		k.AtLeast = kept.ForGood
+		k.AtLeast = undelete.ForGood
 	}
 	res.Records = append(appendConfigs(res.Records, k.Write(layout)...), p.c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
 	res.Notices = append(res.Notices, keptNote("keeping a topic that the source lacks for highwater undelete", k))

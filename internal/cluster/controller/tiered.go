@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -122,7 +122,7 @@ func (c *Controller) adopt(x *Context, a safeguard.Adoption) ([]Record, error) {
 	switch live := c.Image().TopicByID(a.ID); {
 	case live != nil && live.Name == a.Name:
 		return nil, nil // a repetition
-	case live != nil || kept.Has(c.Image(), a.ID):
+	case live != nil || undelete.Has(c.Image(), a.ID):
 		return nil, kerr.TopicAlreadyExists.With("A topic with this id exists, or is kept for highwater undelete.")
 	case a.ID.IsReserved() || kafka.IsInternalTopic(a.Name) || a.Name == kafka.ClusterMetadataTopic || a.Name == kafka.RemoteLogMetadata:
 		return nil, kerr.InvalidRequest.With("The name or the id of the topic is reserved.")

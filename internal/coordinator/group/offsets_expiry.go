@@ -6,7 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // scheduleExpiry sets the timer for the next check for expired offsets.
@@ -96,7 +96,7 @@ func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Res
 	var deleted []*metadata.TopicChange
 	names := map[string]bool{}
 	for t := range changes.Topics() {
-		if t.Deleted && !kept.Has(s.image, t.ID) {
+		if t.Deleted && !undelete.Has(s.image, t.ID) {
 			deleted, names[t.Name] = append(deleted, t), true
 		}
 	}

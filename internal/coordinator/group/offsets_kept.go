@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -22,7 +22,7 @@ func isSaved(topic string) bool { return strings.HasPrefix(topic, savedPrefix) }
 
 // hides reports whether lists and metrics leave out the offsets under a name.
 func (s *Shard) hides(topic string) bool {
-	return isSaved(topic) || kept.Named(s.image, topic) != nil && s.image.Topic(topic) == nil
+	return isSaved(topic) || undelete.Named(s.image, topic) != nil && s.image.Topic(topic) == nil
 }
 
 // owner returns the ID of the topic that an offset belongs to. If the commit has none, that is the
@@ -31,8 +31,8 @@ func (s *Shard) owner(topic string, o *offset) (id kafka.TopicID) {
 	if !o.topic.IsZero() {
 		return o.topic
 	}
-	var first kept.Topic
-	for _, t := range kept.Named(s.image, topic) {
+	var first undelete.Topic
+	for _, t := range undelete.Named(s.image, topic) {
 		if (t.Deleted >= o.committed || !t.Untracked) && (first.ID.IsZero() || t.Deleted < first.Deleted) {
 			first = t
 		}
@@ -46,17 +46,17 @@ func (s *Shard) isKept(topic string, p *partitionOffsets) bool {
 	if !p.has() {
 		o = &p.pending[0].offset
 	}
-	return isSaved(topic) || kept.Any(s.image) && kept.Has(s.image, s.owner(topic, o))
+	return isSaved(topic) || undelete.Any(s.image) && undelete.Has(s.image, s.owner(topic, o))
 }
 
 // movesOffsets reports whether settleKept may have work after a change of the metadata.
 func movesOffsets(image *metadata.Image, changes *metadata.Changes) bool {
 	for t := range changes.Topics() {
-		if t.Former != "" || t.Created && kept.Named(image, t.Name) != nil {
+		if t.Former != "" || t.Created && undelete.Named(image, t.Name) != nil {
 			return true
 		}
 	}
-	return kept.Changed(changes)
+	return undelete.Changed(changes)
 }
 
 // settleKept returns the records that save the offsets of kept topics, return them to restored
@@ -67,7 +67,7 @@ func (s *Shard) settleKept() []coordinator.Record { return s.settleKeptAt(nil) }
 // settleKeptAt is settleKept for the write that also has the records of clampToForks. Those are not
 // replayed yet, and a copy of the old offset would never be moved back.
 func (s *Shard) settleKeptAt(forks pair.Forks) []coordinator.Record {
-	anyKept := kept.Any(s.image)
+	anyKept := undelete.Any(s.image)
 	return recordsByGroup(s.offsets.groups, func(group string, topics groupOffsets) []coordinator.Record {
 		m := offsetMoves{s: s, group: group, anyKept: anyKept, forks: forks}
 		for _, saved := range []bool{false, true} { // originals may be newer than their copies
@@ -115,7 +115,7 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 			if p.has() && (there == nil || !there.has() || s.owner(live.Name, &there.committed) != o.topic && !there.committed.topic.IsZero()) {
 				m.write(&m.restores, live.Name, n, &o)
 			}
-		case kept.Has(s.image, o.topic):
+		case undelete.Has(s.image, o.topic):
 			if p.has() && (backup == nil || backup.committed.offset != o.offset || backup.committed.committed != o.committed) {
 				m.write(&m.saves, saved, n, &o)
 			}

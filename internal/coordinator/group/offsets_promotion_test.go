@@ -6,9 +6,9 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -41,8 +41,8 @@ func TestSavedOffsetIsNotAheadOfFork(t *testing.T) {
 	delta := w.withTopicT()
 	w.commit("g", "", nil, -1, 9, 100)
 
-	old := kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Deleted: w.Now.UnixMilli()}
-	for _, r := range old.Write(kept.Layout{}) {
+	old := undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", Deleted: w.Now.UnixMilli()}
+	for _, r := range old.Write(undelete.Layout{}) {
 		metadatatest.Replay(t, delta, r)
 	}
 	metadatatest.Replay(t, delta, &schema.RemoveTopicRecord{TopicID: old.ID},

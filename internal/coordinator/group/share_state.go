@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -184,7 +184,7 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 // forgetSharedTopics returns the records that remove deleted topics from all share groups. The
 // share coordinators delete their state on their own.
 func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Changes) []coordinator.Record {
-	deleted, keptChanged := map[kafka.TopicID]bool{}, kept.Changed(changes)
+	deleted, keptChanged := map[kafka.TopicID]bool{}, undelete.Changed(changes)
 	for t := range changes.Topics() {
 		if t.Deleted {
 			deleted[t.ID] = true
@@ -200,7 +200,7 @@ func (s *Shard) forgetSharedTopics(old *metadata.Image, changes *metadata.Change
 		}
 		changed := shareState{}
 		for id := range g.stored { // any order: stateRecords sorts them
-			if s.image.TopicByID(id) == nil && !kept.Has(s.image, id) && (deleted[id] || kept.Has(old, id)) {
+			if s.image.TopicByID(id) == nil && !undelete.Has(s.image, id) && (deleted[id] || undelete.Has(old, id)) {
 				changed[id] = shareTopic{}
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/effort"
 )
@@ -152,11 +152,11 @@ func TestShareStateOfKeptTopics(t *testing.T) {
 			t.Fatalf("want %d topics: %+v, %v", want, g, err)
 		}
 	}
-	entry := kept.Topic{ID: w.Shard.image.Topic("a").ID, Name: "a"}
+	entry := undelete.Topic{ID: w.Shard.image.Topic("a").ID, Name: "a"}
 	records := []schema.Record{entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID}}
 	const others = 1000
 	for i := range others {
-		records = append(records, kept.Topic{ID: metadatatest.TopicID(100 + i)}.Record())
+		records = append(records, undelete.Topic{ID: metadatatest.TopicID(100 + i)}.Record())
 	}
 	w.change(records...)
 	wantTopics(1)

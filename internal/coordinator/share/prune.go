@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // Loaded implements coordinator.Shard. The image is at least as new as the previous coordinator's,
@@ -24,7 +24,7 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 // MetadataChanged implements coordinator.Shard.
 func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *metadata.Changes) coordinator.Result {
 	s.image = image
-	if kept.Changed(changes) {
+	if undelete.Changed(changes) {
 		return s.dropDeletedTopics()
 	}
 	for t := range changes.Topics() {
@@ -36,7 +36,9 @@ func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *met
 }
 
 func (s *Shard) dropDeletedTopics() coordinator.Result {
-	deleted := s.keysWhere(func(k Key, _ *stored) bool { return s.image.TopicByID(k.Topic) == nil && !kept.Has(s.image, k.Topic) })
+	deleted := s.keysWhere(func(k Key, _ *stored) bool {
+		return s.image.TopicByID(k.Topic) == nil && !undelete.Has(s.image, k.Topic)
+	})
 	res := coordinator.Result{Write: coordinator.Split{}}
 	for _, k := range deleted {
 		res.Records = append(res.Records, tombstone(k))

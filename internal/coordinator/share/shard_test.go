@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -126,7 +126,7 @@ func TestDeletedTopic(t *testing.T) {
 func TestKeptTopic(t *testing.T) {
 	r := newRig(t)
 	r.do(initializes, 0, State{}, nil)
-	entry := kept.Topic{ID: metadatatest.TopicID(1), Name: "a"}
+	entry := undelete.Topic{ID: metadatatest.TopicID(1), Name: "a"}
 	metadatatest.Replay(t, r.delta, entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	r.SetImage(r.delta.Apply())
 	r.Restart()

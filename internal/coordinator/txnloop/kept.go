@@ -8,15 +8,15 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 // endGone ends a transaction in partitions that no longer exist. They need no marker, but the
 // controller must save the outcome for kept topics.
 func (m *Markers) endGone(image *metadata.Image, t marker) {
-	e := kept.Ending{Outcome: kept.Outcome{Producer: t.Producer, Epoch: t.Epoch, CoordinatorEpoch: t.CoordinatorEpoch, Committed: t.Committed}}
+	e := undelete.Ending{Outcome: undelete.Outcome{Producer: t.Producer, Epoch: t.Epoch, CoordinatorEpoch: t.CoordinatorEpoch, Committed: t.Committed}}
 	for _, p := range t.Partitions {
-		if k, ok := kept.Tracking(image, p.Topic); ok && !slices.Contains(e.Topics, k.Deletion()) {
+		if k, ok := undelete.Tracking(image, p.Topic); ok && !slices.Contains(e.Topics, k.Deletion()) {
 			e.Topics = append(e.Topics, k.Deletion())
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -40,7 +40,7 @@ func (d *Describer) Add(image *metadata.Image, record schema.Record, author Auth
 	switch r := record.(type) {
 	case *schema.TopicRecord:
 		action := CreateTopic
-		if kept.Has(image, r.TopicID) || author.API == kmsg.AlterPartitionAssignments.Name() {
+		if undelete.Has(image, r.TopicID) || author.API == kmsg.AlterPartitionAssignments.Name() {
 			action = UndeleteTopic
 		}
 		d.growing[r.TopicID] = len(d.Events)

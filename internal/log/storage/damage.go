@@ -6,7 +6,7 @@ package storage
 //     records twice. That only adds the segment to a list, because the caller must not wait.
 //  2. CheckSuspects scans the segment (scan.go). CheckSegment does so for any segment.
 //  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
-//     are served all others. The log isn't compacted until package restore has repaired it.
+//     are served all others. The log isn't compacted until package repairlog has repaired it.
 
 import (
 	"cmp"

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 func (v *View) mergeSafeguards() {
@@ -136,7 +136,7 @@ func (v *View) noticePatterns(all *notices) {
 		topics = append(topics, p.ID.Topic)
 	}
 	patterns := v.Safeguards.Value(safeguard.ProtectedTopicsKey).List
-	all.suspect(kept.Unmatched(patterns, slices.Compact(topics)), "Patterns of "+safeguard.ProtectedTopicsKey+" that match no topic", kept.UnmatchedAdvice)
+	all.suspect(undelete.Unmatched(patterns, slices.Compact(topics)), "Patterns of "+safeguard.ProtectedTopicsKey+" that match no topic", undelete.UnmatchedAdvice)
 }
 
 // RackLines lists the racks with their brokers, if commits depend on them.

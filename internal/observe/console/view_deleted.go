@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
 type deletedPage struct {
@@ -32,18 +32,18 @@ func deletedView(url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		reports, notes := askAll(l, func(_ int32, link *kgo.Broker) ([]kept.Report, error) {
-			resp, err := k.AskOnce(link, kept.Query{}.Request())
+		reports, notes := askAll(l, func(_ int32, link *kgo.Broker) ([]undelete.Report, error) {
+			resp, err := k.AskOnce(link, undelete.Query{}.Request())
 			if err != nil {
 				return nil, err
 			}
-			r, err := kept.ReportOf(resp)
-			if errors.Is(err, kept.ErrDenied) {
+			r, err := undelete.ReportOf(resp)
+			if errors.Is(err, undelete.ErrDenied) {
 				return nil, nil
 			}
-			return []kept.Report{r}, err
+			return []undelete.Report{r}, err
 		})
-		all, page, copies := kept.Merge(reports), &deletedPage{Topics: []deletedRow{}, Notes: notes}, 0
+		all, page, copies := undelete.Merge(reports), &deletedPage{Topics: []deletedRow{}, Notes: notes}, 0
 		for _, f := range all.Topics {
 			_, incomplete := f.Plan()
 			page.Topics = append(page.Topics, deletedRow{f.Name, f.Deleted, all.Until(f.Topic), len(f.Partitions), incomplete, f.Bytes()})
@@ -55,7 +55,7 @@ func deletedView(url.Values) (view, error) {
 
 // protect adds to each topic the pattern that protects it.
 func (d *diagnosis) protect(rows []topicRow) []topicRow {
-	p, _ := kept.NewProtection(d.Safeguards.Value(safeguard.ProtectedTopicsKey).List)
+	p, _ := undelete.NewProtection(d.Safeguards.Value(safeguard.ProtectedTopicsKey).List)
 	for i := range rows {
 		rows[i].Protected = p.Match(rows[i].Name)
 	}

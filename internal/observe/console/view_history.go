@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/insight/history"
+	"github.com/highwater/highwater/internal/insight/charts"
 	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka/extension"
 )
@@ -40,19 +40,19 @@ type historyPage struct {
 }
 
 type brokerHistory struct {
-	ID    int32         `json:"id"`
-	Began int64         `json:"began,omitempty"`
-	Lines history.Lines `json:"lines,omitempty"`
-	Error string        `json:"error,omitempty"` // why it has no history
+	ID    int32        `json:"id"`
+	Began int64        `json:"began,omitempty"`
+	Lines charts.Lines `json:"lines,omitempty"`
+	Error string       `json:"error,omitempty"` // why it has no history
 
 	link   *kgo.Broker
-	report history.Report
+	report charts.Report
 }
 
 // joinedLines is what all brokers know of a topic or a group.
 type joinedLines struct {
-	Name  string        `json:"name"`
-	Lines history.Lines `json:"lines"`
+	Name  string       `json:"name"`
+	Lines charts.Lines `json:"lines"`
 	// Complete is the first point of a topic from which no broker that answered lacks its part.
 	Complete int `json:"complete"`
 }
@@ -62,16 +62,16 @@ type joinedLines struct {
 func historyView(query url.Values) (view, error) {
 	var p parameters
 	minutes := p.number("minutes", cmp.Or(query.Get("minutes"), "60"))
-	if longest := int64(history.Span / time.Minute); p.err != nil || minutes < 1 || minutes > longest {
+	if longest := int64(charts.Span / time.Minute); p.err != nil || minutes < 1 || minutes > longest {
 		return nil, refuse(http.StatusBadRequest, "minutes must be a number from 1 to %d", longest)
 	}
-	length := history.Slot(minutes) * history.Slot(time.Minute/history.Step)
+	length := charts.Slot(minutes) * charts.Slot(time.Minute/charts.Step)
 	return func(k *connection) (any, time.Duration, error) {
 		brokers, err := k.historySources()
 		if err != nil {
 			return nil, 0, err
 		}
-		end := history.SlotOf(time.Now().Add(-sampleDelay))
+		end := charts.SlotOf(time.Now().Add(-sampleDelay))
 		q := queryUntil(end, length)
 		q.Topics, q.Groups = query["topic"], query["group"]
 		q.Broker = q.Topics == nil && q.Groups == nil
@@ -82,20 +82,20 @@ func historyView(query url.Values) (view, error) {
 		changes, err := k.ReadTimeline(q.First.Start())
 		pause := max(time.Until((end + 1).Start().Add(sampleDelay)), pauseFor(len(changes.Events)*len(changes.Sources)))
 		page := &historyPage{
-			From: q.First.Start().UnixMilli(), Step: int64(q.Width) * history.Step.Milliseconds(), Until: end.Start().UnixMilli(),
+			From: q.First.Start().UnixMilli(), Step: int64(q.Width) * charts.Step.Milliseconds(), Until: end.Start().UnixMilli(),
 			Points: q.Points, Pause: pause.Milliseconds() + 1, Brokers: brokers, Events: changes.Events,
 		}
-		page.Topics = page.join(q.Topics, func(r history.Report) map[string]history.Lines { return r.Topics }, true)
-		page.Groups = page.join(q.Groups, func(r history.Report) map[string]history.Lines { return r.Groups }, false)
+		page.Topics = page.join(q.Topics, func(r charts.Report) map[string]charts.Lines { return r.Topics }, true)
+		page.Groups = page.join(q.Groups, func(r charts.Report) map[string]charts.Lines { return r.Groups }, false)
 		return page, pause, err
 	}, nil
 }
 
 // queryUntil aligns the points, so that a chart keeps its shape from one reading to the next.
-func queryUntil(end, length history.Slot) history.Query {
-	width := (length + history.MaxPoints - 1) / history.MaxPoints
+func queryUntil(end, length charts.Slot) charts.Query {
+	width := (length + charts.MaxPoints - 1) / charts.MaxPoints
 	points := length / width
-	return history.Query{First: ((end+width-1)/width - points) * width, Width: width, Points: int(points)}
+	return charts.Query{First: ((end+width-1)/width - points) * width, Width: width, Points: int(points)}
 }
 
 func (k *connection) historySources() (brokers []*brokerHistory, _ error) {
@@ -117,7 +117,7 @@ func (k *connection) historySources() (brokers []*brokerHistory, _ error) {
 }
 
 // findBusiest ranks by the sums of all brokers. A choice by each broker would leave out parts.
-func (k *connection) findBusiest(brokers []*brokerHistory, q history.Query) (topics, groups []string) {
+func (k *connection) findBusiest(brokers []*brokerHistory, q charts.Query) (topics, groups []string) {
 	q.Loads = true
 	k.askHistories(brokers, q)
 	topicLoads, groupLoads := map[string]float32{}, map[string]float32{}
@@ -142,7 +142,7 @@ func heaviest(loads map[string]float32) []string {
 }
 
 // askHistories asks the brokers that have not failed yet.
-func (k *connection) askHistories(brokers []*brokerHistory, q history.Query) {
+func (k *connection) askHistories(brokers []*brokerHistory, q charts.Query) {
 	var wg sync.WaitGroup
 	for _, b := range brokers {
 		if b.Error != "" {
@@ -159,7 +159,7 @@ func (k *connection) askHistories(brokers []*brokerHistory, q history.Query) {
 	wg.Wait()
 }
 
-func (k *connection) askHistory(link *kgo.Broker, q history.Query) (r *history.Report, _ error) {
+func (k *connection) askHistory(link *kgo.Broker, q charts.Query) (r *charts.Report, _ error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	extension.History.SetJSON(&req.UnknownTags, q)
 	resp, err := ask[*kmsg.DescribeClusterResponse](k, link, req)
@@ -178,9 +178,9 @@ func (k *connection) askHistory(link *kgo.Broker, q history.Query) (r *history.R
 
 // join combines the brokers' lines. The parts of a topic add up. A group has one coordinator at a
 // time, but two may know the same point.
-func (p *historyPage) join(names []string, of func(history.Report) map[string]history.Lines, addUp bool) (all []joinedLines) {
+func (p *historyPage) join(names []string, of func(charts.Report) map[string]charts.Lines, addUp bool) (all []joinedLines) {
 	for _, name := range names {
-		j := joinedLines{Name: name, Lines: history.Lines{}}
+		j := joinedLines{Name: name, Lines: charts.Lines{}}
 		for _, b := range p.Brokers {
 			for metric, points := range of(b.report)[name] {
 				if len(points) == p.Points {
@@ -195,13 +195,13 @@ func (p *historyPage) join(names []string, of func(history.Report) map[string]hi
 	return list(all)
 }
 
-func (j *joinedLines) add(metric history.Metric, points []float32, addUp bool) {
+func (j *joinedLines) add(metric charts.Metric, points []float32, addUp bool) {
 	if j.Lines[metric] == nil {
-		j.Lines[metric] = slices.Repeat([]float32{history.Unknown}, len(points))
+		j.Lines[metric] = slices.Repeat([]float32{charts.Unknown}, len(points))
 	}
 	line, firstKnown := j.Lines[metric], len(points)
 	for i, v := range points {
-		if v == history.Unknown {
+		if v == charts.Unknown {
 			continue
 		}
 		firstKnown = min(firstKnown, i)

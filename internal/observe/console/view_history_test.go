@@ -4,16 +4,16 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/highwater/highwater/internal/insight/history"
+	"github.com/highwater/highwater/internal/insight/charts"
 )
 
 func TestJoinedLines(t *testing.T) {
 	f := func(addUp bool, want string) {
 		t.Helper()
-		j := joinedLines{Lines: history.Lines{}}
-		j.add(history.BytesIn, []float32{-1, -1, 0, 4}, addUp) // has restarted
-		j.add(history.BytesIn, []float32{-1, 1, 0, 3}, addUp)
-		if got := fmt.Sprint(j.Lines[history.BytesIn], j.Complete); got != want {
+		j := joinedLines{Lines: charts.Lines{}}
+		j.add(charts.BytesIn, []float32{-1, -1, 0, 4}, addUp) // has restarted
+		j.add(charts.BytesIn, []float32{-1, 1, 0, 3}, addUp)
+		if got := fmt.Sprint(j.Lines[charts.BytesIn], j.Complete); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -22,10 +22,10 @@ func TestJoinedLines(t *testing.T) {
 }
 
 func TestQueryEndsWithTheNewestSlot(t *testing.T) {
-	for length := history.Slot(6); length <= history.Slot(history.Span/history.Step); length += 6 {
-		for end := history.Slot(9000); end < 9007; end++ {
+	for length := charts.Slot(6); length <= charts.Slot(charts.Span/charts.Step); length += 6 {
+		for end := charts.Slot(9000); end < 9007; end++ {
 			q := queryUntil(end, length)
-			if beyond := q.First + q.Width*history.Slot(q.Points) - end; !q.Valid() || beyond < 0 || beyond >= q.Width {
+			if beyond := q.First + q.Width*charts.Slot(q.Points) - end; !q.Valid() || beyond < 0 || beyond >= q.Width {
 				t.Fatalf("%d slots until %d: %+v", length, end, q)
 			}
 		}

@@ -1,8 +1,8 @@
 package monitor
 
 import (
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/partition/replica"
 )
@@ -11,10 +11,10 @@ import (
 func writeKept(w *observe.Writer, replicas *replica.Set) {
 	image := replicas.Image()
 	var topics, protected, bytes, givenUp int64
-	for t := range kept.All(image) {
+	for t := range undelete.All(image) {
 		topics += oneIf(!t.Restoring)
 	}
-	if p, _ := kept.NewProtection(safeguard.Of(image).ProtectedTopics); p != nil {
+	if p, _ := undelete.NewProtection(safeguard.Of(image).ProtectedTopics); p != nil {
 		for t := range image.Topics() {
 			protected += oneIf(p.Match(t.Name) != "")
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/placement"
 	"github.com/highwater/highwater/internal/partition/replication"
 )
@@ -94,7 +94,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		s.removeTopic(have) // the topic was deleted and recreated between two images
 		have = nil
 	}
-	restoration := kept.RestorationOf(image, t.ID)
+	restoration := undelete.RestorationOf(image, t.ID)
 	s.restoreKept(now, t, restoration, partitions)
 	var config *TopicConfig
 	for id, p := range s.withoutStalled(have, partitions) {

@@ -16,8 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/candidacy"
 )
 
@@ -123,7 +123,7 @@ func (r *Replica) electionAcceptsLoss(image *metadata.Image, p *metadata.Partiti
 	if safeguard.AcceptsLoss(image, r.topicID, r.partition.Partition, p.LeaderEpoch) {
 		return true
 	}
-	return p.Recovery == metadata.Recovering && !kept.Has(image, r.topicID) && candidacy.NoControllerCompares(image)
+	return p.Recovery == metadata.Recovering && !undelete.Has(image, r.topicID) && candidacy.NoControllerCompares(image)
 }
 
 // acceptLoss ends the hold of the present leader for good.

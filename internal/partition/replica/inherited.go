@@ -26,8 +26,8 @@ import (
 	"github.com/highwater/highwater/internal/log/cut"
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -39,15 +39,15 @@ type inheritance struct {
 
 // restoredLog describes the kept log that a restored partition began with.
 type restoredLog struct {
-	from   kept.Restoration
-	source kept.Source // zero if an unclean election has taken a copy that lacks its records
-	cut    *cut.Kept   // of a promotion since the deletion, or nil
+	from   undelete.Restoration
+	source undelete.Source // zero if an unclean election has taken a copy that lacks its records
+	cut    *cut.Kept       // of a promotion since the deletion, or nil
 }
 
 var errMissedMarkers = kerr.KafkaStorageError.With("The restored partition must first end the transactions that were open when its topic was deleted.")
 
 // inheritFromKept applies rule 1 to a restored log. Call it before Lead, with Set.changing.
-func (r *Replica) inheritFromKept(now time.Time, from kept.Restoration, p *metadata.Partition) {
+func (r *Replica) inheritFromKept(now time.Time, from undelete.Restoration, p *metadata.Partition) {
 	if ro := r.role.Load(); ro.leads || ro.offline != nil {
 		return
 	}
@@ -207,12 +207,12 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 
 // outcome returns how a producer's transaction ends, and the event that has left it open. That is
 // empty if there is none, or if its coordinator ends it.
-func (r *Replica) outcome(in *inheritance, p producer.Description) (o kept.Outcome, since string) {
+func (r *Replica) outcome(in *inheritance, p producer.Description) (o undelete.Outcome, since string) {
 	first := p.CurrentTxnFirstOffset
 	if first < 0 {
 		return o, ""
 	}
-	abort := kept.Outcome{Producer: p.ProducerID, Epoch: p.ProducerEpoch, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
+	abort := undelete.Outcome{Producer: p.ProducerID, Epoch: p.ProducerEpoch, CoordinatorEpoch: max(p.CoordinatorEpoch, 0)}
 	if in.restored != nil {
 		from, source := in.restored.from, in.restored.source
 		began, _ := r.Log().EpochAt(first) // a copy may turn up after the plan

@@ -1,7 +1,7 @@
 package replica
 
-// This file keeps the logs of deleted topics, and makes replicas of them again. Package kept has
-// the rules. Unless noted, the caller must hold Set.changing.
+// This file keeps the logs of deleted topics, and makes replicas of them again. Package undelete
+// has the rules. Unless noted, the caller must hold Set.changing.
 
 import (
 	"errors"
@@ -16,9 +16,9 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/placement"
 )
 
@@ -30,7 +30,7 @@ func (s *Set) mustKeep(l *storage.Log) bool {
 	if t := s.Image().TopicByID(l.TopicID()); t != nil {
 		return t.Name != l.Partition().Topic
 	}
-	return kept.Has(s.Image(), l.TopicID())
+	return undelete.Has(s.Image(), l.TopicID())
 }
 
 // keep keeps a log if it must be kept, and reports whether it has dealt with the log. intact is
@@ -40,15 +40,15 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 		return false
 	}
 	s.releaseDue = true
-	t, _ := kept.Get(s.Image(), l.TopicID())
-	if t.AtLeast == kept.ForGood {
+	t, _ := undelete.Get(s.Image(), l.TopicID())
+	if t.AtLeast == undelete.ForGood {
 		t.Deleted = storage.NeverGivenUp
 	}
 	err := d.Kept().Keep(l, logfile.Kept{Deleted: t.Deleted, Deletion: t.Epoch, Intact: intact}, s.opts.Unique())
 	if err != nil {
 		s.opts.Note("log of a deleted topic could not be kept", l.Partition(), err)
 	}
-	yieldsToFullDisk := errors.Is(err, storage.ErrFull) && t.AtLeast != kept.ForGood
+	yieldsToFullDisk := errors.Is(err, storage.ErrFull) && t.AtLeast != undelete.ForGood
 	switch {
 	case yieldsToFullDisk || !d.Online():
 		return false
@@ -60,7 +60,7 @@ func (s *Set) keep(d *Dir, l *storage.Log, intact bool) bool {
 
 // syncToKeep syncs the logs of a kept topic side by side, because the next image waits for that.
 func (s *Set) syncToKeep(t *topic) {
-	if s.opts.Parallel != nil && kept.Has(s.Image(), t.id) {
+	if s.opts.Parallel != nil && undelete.Has(s.Image(), t.id) {
 		s.opts.Parallel(len(t.partitions), func(i int) {
 			if r := t.partitions[i]; r != nil && !r.Log().Dir().Space().Full() {
 				_ = r.Log().Flush(r.Log().EndOffset()) // keep meets the error again
@@ -77,7 +77,7 @@ func (s *Set) keepFound(d *Dir) {
 	loadKnownDamage := sync.OnceFunc(func() { _, _ = d.RepairQueue().LoadScrub() })
 	for _, l := range d.Logs() {
 		// Under any other name, it may be an operator's own copy.
-		if t, ok := kept.Get(s.Image(), l.TopicID()); ok && t.Name == l.Partition().Topic {
+		if t, ok := undelete.Get(s.Image(), l.TopicID()); ok && t.Name == l.Partition().Topic {
 			// A later process may have recovered the log after a crash, and then stopped cleanly.
 			clean := clean && epoch >= 0 && epoch <= t.BrokerEpoch
 			loadKnownDamage()
@@ -98,12 +98,12 @@ func (s *Set) removeRenamed(changes *metadata.Changes) {
 	}
 }
 
-func (s *Set) copyOf(l storage.KeptLog) kept.Copy {
-	return kept.Copy{Broker: s.opts.ID, Partition: l.Partition, Deletion: l.Deletion, Start: l.Start, End: l.End, LastEpoch: l.LastEpoch, Bytes: l.Bytes, Intact: l.Intact}
+func (s *Set) copyOf(l storage.KeptLog) undelete.Copy {
+	return undelete.Copy{Broker: s.opts.ID, Partition: l.Partition, Deletion: l.Deletion, Start: l.Start, End: l.End, LastEpoch: l.LastEpoch, Bytes: l.Bytes, Intact: l.Intact}
 }
 
 // restoreKept opens the kept logs of those partitions that have no other log here.
-func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from kept.Restoration, partitions iter.Seq2[int32, metadata.Partition]) {
+func (s *Set) restoreKept(now time.Time, t *metadata.Topic, from undelete.Restoration, partitions iter.Seq2[int32, metadata.Partition]) {
 	for _, d := range s.Dirs() {
 		logs := d.Kept().Of(t.ID)
 		if logs == nil || !d.Online() {
@@ -165,7 +165,7 @@ func (s *Set) releaseKept() {
 	for _, d := range s.Dirs() {
 		for _, id := range d.Kept().Topics() {
 			deletionsHeld := s.opts.HoldsDeletions != nil && s.opts.HoldsDeletions(image)
-			if kept.Has(image, id) || !d.Online() || deletionsHeld {
+			if undelete.Has(image, id) || !d.Online() || deletionsHeld {
 				continue
 			}
 			for _, l := range d.Kept().Of(id) {
@@ -179,14 +179,14 @@ func (s *Set) releaseKept() {
 
 // Kept returns the kept topics with this broker's copies. It takes Set.changing, so that it knows a
 // deletion only with all its logs.
-func (s *Set) Kept(q kept.Query) kept.Report {
+func (s *Set) Kept(q undelete.Query) undelete.Report {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	image := s.Image()
-	report := kept.Report{Broker: s.opts.ID, Offset: image.Provenance().Offset, Retention: safeguard.Of(image).KeepDeleted.Milliseconds()}
+	report := undelete.Report{Broker: s.opts.ID, Offset: image.Provenance().Offset, Retention: safeguard.Of(image).KeepDeleted.Milliseconds()}
 	var cuts []cut.Kept
 	pair.KeptCuts.Decode(image, &cuts)
-	for t := range kept.All(image) {
+	for t := range undelete.All(image) {
 		if t.Restoring || q.Name != "" && q.Name != t.Name {
 			continue
 		}
@@ -194,7 +194,7 @@ func (s *Set) Kept(q kept.Query) kept.Report {
 			report.Offset = min(report.Offset, m.offset-1)
 			continue
 		}
-		f := kept.Found{Topic: t}
+		f := undelete.Found{Topic: t}
 		f.Layout, _ = t.Layout(image)
 		if c := cut.KeptFor(cuts, t.Epoch); c != nil && c.Transactions.Time < c.Until {
 			f.Cut = c.Transactions.Time

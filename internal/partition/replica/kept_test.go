@@ -11,10 +11,10 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/metadata/undelete"
+	"github.com/highwater/highwater/internal/partition/repairlog"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
@@ -23,14 +23,14 @@ import (
 
 // keptDeletions returns the rows of TestDeletions that are about kept logs.
 func keptDeletions() map[string]deletion {
-	entry := kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
+	entry := undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
 	deleted := func(m *mover) {
 		m.must(errors.Join(m.open(), m.writes(20)))
 		m.closeAll()
 		m.replay(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	}
-	keeps := func(m *mover) kept.Copy {
-		copies := m.set.Kept(kept.Query{}).Topics[0].Copies
+	keeps := func(m *mover) undelete.Copy {
+		copies := m.set.Kept(undelete.Query{}).Topics[0].Copies
 		if len(copies) != 1 || copies[0].End != 20 || m.removed != nil {
 			m.t.Fatalf("the copies are %+v, and %q were removed", copies, m.removed)
 		}
@@ -42,7 +42,7 @@ func keptDeletions() map[string]deletion {
 		c, entry := keeps(m), entry
 		m.closeAll()
 		entry.Restoring = true
-		for _, r := range entry.Write(kept.Layout{Sources: []kept.Source{{Broker: c.Broker, End: c.End + longer, LastEpoch: c.LastEpoch}}}) {
+		for _, r := range entry.Write(undelete.Layout{Sources: []undelete.Source{{Broker: c.Broker, End: c.End + longer, LastEpoch: c.LastEpoch}}}) {
 			m.replay(r)
 		}
 		p := schema.Record(m.partition(0, "/a")).(*schema.PartitionRecord)
@@ -99,14 +99,14 @@ func keptDeletions() map[string]deletion {
 // A process may recover the logs after a crash, and stop cleanly before it has seen the deletion.
 func TestCleanStopHidesNoCrash(t *testing.T) {
 	for epoch, intact := range map[kafka.BrokerEpoch]bool{-1: false, 5: true, 6: false} {
-		m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
+		m, entry := newMover(t), undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
 		m.must(m.open())
 		for _, d := range m.dirs {
 			m.must(d.Close(epoch))
 		}
 		m.replay(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 		m.must(m.open())
-		if c := m.set.Kept(kept.Query{}).Topics[0].Copies[0]; c.Intact != intact {
+		if c := m.set.Kept(undelete.Query{}).Topics[0].Copies[0]; c.Intact != intact {
 			t.Errorf("after a stop in broker epoch %d, the copy is %+v", epoch, c)
 		}
 	}
@@ -114,7 +114,7 @@ func TestCleanStopHidesNoCrash(t *testing.T) {
 
 // The topic is deleted while a broker is down that has stopped with known damage.
 func TestKeptLogWithKnownDamageIsNotIntact(t *testing.T) {
-	m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
+	m, entry := newMover(t), undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", BrokerEpoch: 5}
 	m.must(errors.Join(m.open(), m.writes(20)))
 	l := m.dirs[0].Logs()[0]
 	l.Health().Suspect(0)
@@ -126,7 +126,7 @@ func TestKeptLogWithKnownDamageIsNotIntact(t *testing.T) {
 	m.must(m.fsys.FlipBit(l.Path()+"/"+logfile.SegmentName(0, logfile.LogSuffix), bitInFirstBatch))
 	m.replay(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	m.must(m.open())
-	if c := m.set.Kept(kept.Query{}).Topics[0].Copies[0]; c.Intact {
+	if c := m.set.Kept(undelete.Query{}).Topics[0].Copies[0]; c.Intact {
 		t.Errorf("the copy is %+v", c)
 	}
 }
@@ -134,15 +134,15 @@ func TestKeptLogWithKnownDamageIsNotIntact(t *testing.T) {
 // The source is lost before it has led, and an unclean election takes another copy. If that has all
 // of the source's records, it leaves a live transaction to its coordinator, as the source would.
 func TestOtherFirstLeaderEndsTransactions(t *testing.T) {
-	otherFirstLeader(t, kept.Source{End: 2}, false)
-	otherFirstLeader(t, kept.Source{End: 1, LastEpoch: 1}, false)
-	otherFirstLeader(t, kept.Source{End: 1}, true)
+	otherFirstLeader(t, undelete.Source{End: 2}, false)
+	otherFirstLeader(t, undelete.Source{End: 1, LastEpoch: 1}, false)
+	otherFirstLeader(t, undelete.Source{End: 1}, true)
 }
 
-func otherFirstLeader(t *testing.T, source kept.Source, wantOpen bool) {
+func otherFirstLeader(t *testing.T, source undelete.Source, wantOpen bool) {
 	t.Helper()
 	source.Broker, source.Complete = self+1, true
-	m, entry := newMover(t), kept.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
+	m, entry := newMover(t), undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", Epoch: 9}
 	m.must(m.open())
 	o := record.DefaultBatchOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 9, 0, 0, true
@@ -152,7 +152,7 @@ func otherFirstLeader(t *testing.T, source kept.Source, wantOpen bool) {
 	m.must(errors.Join(err, appendTo(t, m.replica(0), 1, raw).err))
 	m.commit(entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	entry.Restoring = true
-	for _, r := range entry.Write(kept.Layout{Sources: []kept.Source{source}}) {
+	for _, r := range entry.Write(undelete.Layout{Sources: []undelete.Source{source}}) {
 		m.replay(r)
 	}
 	p := m.partition(0, "/a").(*schema.PartitionRecord)
@@ -167,12 +167,12 @@ func otherFirstLeader(t *testing.T, source kept.Source, wantOpen bool) {
 type missedCommit struct {
 	lacks kafka.Offset // how many more records the source has
 	*world
-	entry kept.Topic
+	entry undelete.Topic
 	path  string // of the kept log
 }
 
 func newMissedCommit(t *testing.T) *missedCommit {
-	w := &missedCommit{world: newWorld(t), entry: kept.Topic{ID: topicID(1), Name: "a", Epoch: 9}}
+	w := &missedCommit{world: newWorld(t), entry: undelete.Topic{ID: topicID(1), Name: "a", Epoch: 9}}
 	w.config.MinISR = 2 // so that the high watermark keeps no follower out of the ISR
 	r := w.led(2)
 	for i := range int32(2) {
@@ -183,7 +183,7 @@ func newMissedCommit(t *testing.T) *missedCommit {
 	_, err := w.fetch(r, 2, 2)
 	w.must(err)
 	w.apply(w.entry.Record(), &schema.RemoveTopicRecord{TopicID: w.entry.ID})
-	w.apply(w.entry.Ended(w.set.Image(), kept.Outcome{Producer: 7, Committed: true}))
+	w.apply(w.entry.Ended(w.set.Image(), undelete.Outcome{Producer: 7, Committed: true}))
 	w.path = "/d/" + w.dirs()[0]
 	return w
 }
@@ -198,7 +198,7 @@ func (w *missedCommit) must(err error) {
 // undelete restores the topic from the copy of source. This broker leads in any case.
 func (w *missedCommit) undelete(source kafka.BrokerID) *Replica {
 	w.entry.Restoring = true
-	for _, r := range w.entry.Write(kept.Layout{Sources: []kept.Source{{Broker: source, End: 2 + w.lacks, Complete: true}}}) {
+	for _, r := range w.entry.Write(undelete.Layout{Sources: []undelete.Source{{Broker: source, End: 2 + w.lacks, Complete: true}}}) {
 		w.replay(r)
 	}
 	p := partitionRecord(1, 0, self, 2)
@@ -217,7 +217,7 @@ func (w *missedCommit) damage() (repair func()) {
 		_, err := log.Health().CheckSuspects(unpaced)
 		w.must(err)
 		fill := func(add func(record.Batch) error) error { return add(b[:len(b)/2]) }
-		_, err = restore.Patch(log, log.Damage(), []restore.Fill{fill}, int64(len(b)/2), restore.Loss{}, t0, unpaced)
+		_, err = repairlog.Patch(log, log.Damage(), []repairlog.Fill{fill}, int64(len(b)/2), repairlog.Loss{}, t0, unpaced)
 		w.must(err)
 	}
 }
@@ -341,7 +341,7 @@ func BenchmarkApplyWithKept(b *testing.B) {
 	w := newWorld(b)
 	var deletions []schema.Record
 	for i := range 10_000 {
-		entry := kept.Topic{ID: topicID(i), Name: fmt.Sprint("t", i)}
+		entry := undelete.Topic{ID: topicID(i), Name: fmt.Sprint("t", i)}
 		w.replay(topicRecord(i, entry.Name), partitionRecord(i, 0, self))
 		deletions = append(deletions, entry.Record(), &schema.RemoveTopicRecord{TopicID: entry.ID})
 	}

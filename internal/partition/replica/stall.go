@@ -24,7 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/vfs/dirhealth"
 )
 
@@ -305,8 +305,8 @@ type removal struct {
 	remove func(*Dir, *storage.Log)
 
 	mustKeep, intact bool
-	entry            kept.Topic   // if mustKeep
-	offset           kafka.Offset // of the image that has removed the replica
+	entry            undelete.Topic // if mustKeep
+	offset           kafka.Offset   // of the image that has removed the replica
 }
 
 // mayOutlast reports whether an image can be applied while the log is still there.
@@ -320,7 +320,7 @@ func (m *removal) mayOutlast(image *metadata.Image, self kafka.BrokerID) bool {
 	if !m.mustKeep {
 		return true
 	}
-	entry, stillKept := kept.Get(image, m.log.TopicID())
+	entry, stillKept := undelete.Get(image, m.log.TopicID())
 	restored := image.TopicByID(m.log.TopicID()) != nil
 	return stillKept && entry.Epoch == m.entry.Epoch && !restored
 }
@@ -335,7 +335,7 @@ func (s *Set) postponeRemoval(r *Replica, why error, remove func(*Dir, *storage.
 		dir: s.dirs.Of(log), log: log, remove: remove,
 		mustKeep: s.mustKeep(log), intact: !s.ledger.Doubts(r.key()), offset: image.Provenance().Offset,
 	}
-	m.entry, _ = kept.Get(image, r.topicID)
+	m.entry, _ = undelete.Get(image, r.topicID)
 	if !m.dir.Online() || !m.mayOutlast(image, s.opts.ID) {
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -237,7 +237,7 @@ func TestLogDirsDoesNotAskTheDisk(t *testing.T) {
 
 var (
 	deleteTopic = &schema.RemoveTopicRecord{TopicID: topicID(1)}
-	keptEntry   = kept.Topic{ID: topicID(1), Name: "a", Epoch: 9}
+	keptEntry   = undelete.Topic{ID: topicID(1), Name: "a", Epoch: 9}
 )
 
 func reassignTo(replicas ...int32) schema.Record { return partitionRecord(1, 0, replicas...) }
@@ -322,12 +322,12 @@ func TestReplicaStopsBeforeItsLogIsRemoved(t *testing.T) {
 func TestPostponedRemovalKeepsTheLog(t *testing.T) {
 	w, thaw := stalledIdle(t)
 	w.apply(keptEntry.Record(), deleteTopic)
-	if topics := w.set.Kept(kept.Query{}).Topics; topics != nil {
+	if topics := w.set.Kept(undelete.Query{}).Topics; topics != nil {
 		t.Errorf("the broker answers before it knows its copy: %+v", topics)
 	}
 	thaw()
 	w.expectRemoved(0)
-	if c := w.set.Kept(kept.Query{}).Topics[0].Copies; len(c) != 1 || c[0].End != 1 || !c[0].Intact {
+	if c := w.set.Kept(undelete.Query{}).Topics[0].Copies; len(c) != 1 || c[0].End != 1 || !c[0].Intact {
 		t.Errorf("the copies are %+v", c)
 	}
 }

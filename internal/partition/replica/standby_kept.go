@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/log/cutlog"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -43,14 +43,14 @@ func (r *Replica) applyDeletionsLocked(p *pairing) error {
 }
 
 // keptCut returns the cut that a restored topic has yet to obey, or nil.
-func keptCut(image *metadata.Image, t kept.Topic) *cut.Kept {
+func keptCut(image *metadata.Image, t undelete.Topic) *cut.Kept {
 	var cuts []cut.Kept
 	pair.KeptCuts.Decode(image, &cuts)
 	return cut.KeptFor(cuts, t.Epoch)
 }
 
 // keeps reports whether the cut keeps a commit that a former primary has saved in a topic's entry.
-func (l *restoredLog) keeps(o kept.Outcome, partition int32) bool {
+func (l *restoredLog) keeps(o undelete.Outcome, partition int32) bool {
 	if l.cut == nil {
 		return true
 	}

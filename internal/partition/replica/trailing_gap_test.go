@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/partition/repairlog"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -78,7 +78,7 @@ func (w *world) appendTwo(r *Replica) (giveUp func()) {
 		must(err, w.fsys.FlipBit(log.Path()+"/"+logfile.SegmentName(0, logfile.LogSuffix), int64(8*(len(b)+40))))
 		_, err = log.Health().CheckSegment(0, t0, unpaced)
 		must(err)
-		_, err = restore.Patch(log, log.Damage(), []restore.Fill{func(func(record.Batch) error) error { return nil }}, 0, restore.Loss{Spans: []repair.Span{{First: 1, End: 2}}}, t0, unpaced)
+		_, err = repairlog.Patch(log, log.Damage(), []repairlog.Fill{func(func(record.Batch) error) error { return nil }}, 0, repairlog.Loss{Spans: []repair.Span{{First: 1, End: 2}}}, t0, unpaced)
 		must(err)
 	}
 }

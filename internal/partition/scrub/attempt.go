@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/repairlog"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/restore"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -126,10 +126,10 @@ func waits(p repair.Plan) bool { return p.Verdict != repair.Patch && p.Verdict !
 
 // findLoss returns what the patch of a segment would give up. It changes the plan of a missing or
 // torn range to Lost if that needs an operator.
-func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restore.Loss, error) {
+func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (repairlog.Loss, error) {
 	lost := lostIn(plans)
 	if lost == nil || slices.ContainsFunc(plans, waits) {
-		return restore.Loss{}, nil
+		return repairlog.Loss{}, nil
 	}
 	began := a.o.Now()
 	defer a.pauseAfter(began)
@@ -138,7 +138,7 @@ func (a *attempt) findLoss(damage []segment.Damage, plans []repair.Plan) (restor
 	for _, p := range plans {
 		aborts = append(aborts, p.Aborts...)
 	}
-	loss, err := restore.FindLoss(a.log, damage, fillsOf(plans), lost, aborts, began, a.unpaced)
+	loss, err := repairlog.FindLoss(a.log, damage, fillsOf(plans), lost, aborts, began, a.unpaced)
 	if err != nil {
 		return loss, err
 	}
@@ -299,7 +299,7 @@ func (a *attempt) noteGivenUp(lost ...repair.Span) {
 	a.o.Log.Warn("no replica has these missing records; readers skip them", "partition", a.log.Partition(), "offsets", text(lost...))
 }
 
-func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss restore.Loss) error {
+func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss repairlog.Loss) error {
 	var holders []kafka.BrokerID
 	var size int64
 	for _, p := range plans {
@@ -307,7 +307,7 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss resto
 	}
 	a.copier.cancel(a.job) // a log has one rewrite at a time
 	began, torn := a.o.Now(), slices.ContainsFunc(damage, a.log.Health().Torn)
-	aside, err := restore.Patch(a.log, damage, fillsOf(plans), size, loss, began, a.unpaced)
+	aside, err := repairlog.Patch(a.log, damage, fillsOf(plans), size, loss, began, a.unpaced)
 	if err != nil {
 		if !passing(err) {
 			a.pauseAfter(began)
@@ -334,7 +334,7 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan, loss resto
 	return nil
 }
 
-func fillsOf(plans []repair.Plan) (fills []restore.Fill) {
+func fillsOf(plans []repair.Plan) (fills []repairlog.Fill) {
 	for _, p := range plans {
 		fills = append(fills, func(add func(record.Batch) error) error { return p.Fill(func(b []byte) error { return add(b) }) })
 	}

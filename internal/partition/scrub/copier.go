@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/partition/repairlog"
 )
 
 // A replica that no patch can make whole takes the compacted part of its log from a donor. It
@@ -29,7 +29,7 @@ type copier struct {
 
 // copying is a copy under way.
 type copying struct {
-	*restore.Copy
+	*repairlog.Copy
 	job        *job
 	cursor     repair.Cursor
 	again      *repair.Cursor // nil until the copy is whole
@@ -124,7 +124,7 @@ func (c *copier) begin(j *job) error {
 		return storage.ErrChanged
 	}
 	now, p := c.o.Now(), j.log.Partition()
-	to, err := restore.NewCopy(j.log, max(j.wanted.Cut, j.log.Border().LastGapEnd()), now)
+	to, err := repairlog.NewCopy(j.log, max(j.wanted.Cut, j.log.Border().LastGapEnd()), now)
 	if err != nil {
 		return err
 	}

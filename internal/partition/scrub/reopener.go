@@ -6,8 +6,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/repairlog"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/restore"
 )
 
 // A log that damage has taken offline is opened again. If that fails, or if its history of leader
@@ -26,7 +26,7 @@ type reopener struct {
 	tries tries
 	// unfit has the logs that have gone offline for step 2, although they could be opened.
 	unfit map[kafka.TopicPartition]bool
-	aside []*restore.Aside // in steps 3 and 4
+	aside []*repairlog.Aside // in steps 3 and 4
 }
 
 func (r *reopener) step(jobs []*job) {
@@ -54,7 +54,7 @@ func (r *reopener) takeOffline(j *job) {
 	if damage == nil || j.stuck < stuckAttempts+m.Position || !m.OthersMeetMinISR {
 		return
 	}
-	j.copyFailed = restore.CheckCopySpace(j.log.Dir(), j.log.Size())
+	j.copyFailed = repairlog.CheckCopySpace(j.log.Dir(), j.log.Size())
 	if j.copyFailed == nil {
 		j.replica.Fail(damage[0].Err())
 		r.unfit[p], j.stuck = true, 0
@@ -75,7 +75,7 @@ func (r *reopener) open(d *storage.Dir, p kafka.TopicPartition) {
 		err = r.reopen(d, p, id, func() error { return nil })
 	}
 	if (unfit || !passing(err)) && canSpare(m) {
-		err = r.beginAgain(&restore.Aside{Dir: d, Partition: p, TopicID: id})
+		err = r.beginAgain(&repairlog.Aside{Dir: d, Partition: p, TopicID: id})
 	}
 	if !passing(err) {
 		r.o.Log.Warn("could not open offline log yet; retrying", "partition", p, "error", err)
@@ -85,7 +85,7 @@ func (r *reopener) open(d *storage.Dir, p kafka.TopicPartition) {
 // canSpare reports whether the partition can do without the records of an offline replica.
 func canSpare(m replica.Membership) bool { return m.OthersMeetMinISR && m.Unelectable }
 
-func (r *reopener) beginAgain(a *restore.Aside) error {
+func (r *reopener) beginAgain(a *repairlog.Aside) error {
 	return r.reopen(a.Dir, a.Partition, a.TopicID, func() error {
 		m := r.o.Replicas.Membership(a.Partition)
 		if !canSpare(m) {
@@ -112,7 +112,7 @@ func (r *reopener) reopen(d *storage.Dir, p kafka.TopicPartition, id kafka.Topic
 }
 
 // prune does a part of step 4, and reports whether it is complete.
-func (r *reopener) prune(a *restore.Aside) bool {
+func (r *reopener) prune(a *repairlog.Aside) bool {
 	l := a.Dir.Log(a.Partition)
 	if l == nil || l.TopicID() != a.TopicID {
 		return true

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/strimzioauth"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -86,7 +86,7 @@ func (p Properties) StoreWarnings() (warnings []tlsconf.Warning) {
 // to do about it. Both are "" if there is no such thing.
 func (p Properties) Weakness() (text, fix string) {
 	options, err := p.options()
-	o, _ := strimzi.Merge(options, os.Environ()) // Strimzi's handler reports an error itself
+	o, _ := strimzioauth.Merge(options, os.Environ()) // Strimzi's handler reports an error itself
 	switch ignored := p.ignoredOptions(o, options); {
 	case p.Mechanism != oauth || err != nil:
 	case p.namesStrimzi(serverHandlerKey):
@@ -105,10 +105,10 @@ func (p Properties) Weakness() (text, fix string) {
 
 // ignoredOptions lists the oauth.* options that a listener with Kafka's handler has in vain. They
 // don't refuse the start, because Kafka ignores them too, and so admits the same tokens.
-func (p Properties) ignoredOptions(all strimzi.Options, entry map[string]string) string {
+func (p Properties) ignoredOptions(all strimzioauth.Options, entry map[string]string) string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if _, inEntry := entry["oauth."+name]; slices.Contains(strimzi.Deciding, name) || inEntry && !p.namesStrimzi(loginHandlerKey) {
+		if _, inEntry := entry["oauth."+name]; slices.Contains(strimzioauth.Deciding, name) || inEntry && !p.namesStrimzi(loginHandlerKey) {
 			names = append(names, "oauth."+name)
 		}
 	}

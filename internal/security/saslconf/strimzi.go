@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/strimzioauth"
 )
 
 const (
@@ -44,7 +44,7 @@ func (p Properties) hasStrimziBuilder() bool {
 type strimziValidator struct {
 	ctx      context.Context
 	provider *strimziProvider
-	rules    *strimzi.Rules
+	rules    *strimzioauth.Rules
 	keys     *keySet // nil with introspection
 	// tokenNames is set if a client that logs in with its secret gets the name in its token, and
 	// not its ID. That is all that Strimzi's principal builder changes for ACLs.
@@ -58,7 +58,7 @@ func (p Properties) strimziServer(ctx context.Context, entry map[string]string, 
 		return nil, err
 	}
 	o := v.provider.o
-	if v.rules, err = strimzi.NewRules(o); err != nil {
+	if v.rules, err = strimzioauth.NewRules(o); err != nil {
 		return nil, err
 	}
 	if e := cmp.Or(v.provider.keys, v.provider.introspection); e.url.Scheme != "https" && (o.Has("ssl.truststore.location") || o.Has("ssl.truststore.certificates")) {
@@ -85,7 +85,7 @@ func (v *strimziValidator) fetchKeys(log *slog.Logger) error {
 
 // Validate implements sasl.Validator.
 func (v *strimziValidator) Validate(now time.Time, token string) (_ sasl.Identity, err error) {
-	var claims, userInfo strimzi.Claims
+	var claims, userInfo strimzioauth.Claims
 	if v.rules.Signed {
 		claims, err = v.rules.Verify(token, func(id string) []jsonKey { return v.keys.find(v.ctx, now, id) })
 	} else {
@@ -129,13 +129,13 @@ func (p Properties) strimziTokens(entry map[string]string) (tokenSource, error) 
 		return nil, err
 	}
 	o := s.o
-	switch other := slices.IndexFunc(strimzi.OtherGrants, o.Has); {
+	switch other := slices.IndexFunc(strimzioauth.OtherGrants, o.Has); {
 	case o.Has("access.token.location"):
 		return fileTokens(&endpoint{key: "oauth.access.token.location", url: &url.URL{Scheme: "file", Path: o["access.token.location"]}}, checkOpaque), nil
 	case o.Has("access.token"):
 		return localTokens(func(context.Context) (string, error) { return o["access.token"], nil }), nil
 	case other >= 0:
-		return nil, fmt.Errorf("oauth.%s is not supported; log in as the same user with oauth.client.secret or oauth.access.token.location", strimzi.OtherGrants[other])
+		return nil, fmt.Errorf("oauth.%s is not supported; log in as the same user with oauth.client.secret or oauth.access.token.location", strimzioauth.OtherGrants[other])
 	case s.token == nil || !o.Has("client.id") || !o.Has("client.secret"):
 		return nil, errors.New("set oauth.token.endpoint.uri, oauth.client.id and oauth.client.secret, or oauth.access.token.location")
 	}
@@ -147,7 +147,7 @@ func (p Properties) strimziTokens(entry map[string]string) (tokenSource, error) 
 // checkStrimziLeftovers returns an error if a listener would accept unsigned tokens only because
 // Strimzi's handler is missing.
 func (p Properties) checkStrimziLeftovers(entry map[string]string) error {
-	o, _ := strimzi.Merge(nil, os.Environ()) // without the handler, an unknown variable isn't ours
+	o, _ := strimzioauth.Merge(nil, os.Environ()) // without the handler, an unknown variable isn't ours
 	var sign string
 	switch names := strimziOptions(entry); {
 	case p.class(serverHandlerKey) == unsignedHandler:

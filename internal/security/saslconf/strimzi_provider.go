@@ -12,7 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/strimzioauth"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -22,13 +22,13 @@ const maxQuestions = 16
 
 // strimziProvider is the identity provider that the options of Strimzi's library describe.
 type strimziProvider struct {
-	o                                    strimzi.Options
+	o                                    strimzioauth.Options
 	keys, introspection, userInfo, token *endpoint // nil if not set
 	questions                            chan struct{}
 }
 
 func (p Properties) strimziProvider(entry map[string]string) (*strimziProvider, error) {
-	o, err := strimzi.Merge(entry, os.Environ())
+	o, err := strimzioauth.Merge(entry, os.Environ())
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (p Properties) strimziProvider(entry map[string]string) (*strimziProvider, 
 	return s, err
 }
 
-func strimziTLS(o strimzi.Options) (*tlsconf.Settings, error) {
+func strimziTLS(o strimzioauth.Options) (*tlsconf.Settings, error) {
 	inline := o.Has("ssl.truststore.certificates")
 	if inline && !strings.EqualFold(o["ssl.truststore.type"], "PEM") {
 		return nil, errors.New("oauth.ssl.truststore.certificates needs oauth.ssl.truststore.type=PEM")
@@ -107,7 +107,7 @@ func (s *strimziProvider) readKeys(ctx context.Context) ([]byte, error) {
 }
 
 // introspect returns what the provider says about a token (RFC 7662).
-func (s *strimziProvider) introspect(ctx context.Context, token string) (strimzi.Claims, error) {
+func (s *strimziProvider) introspect(ctx context.Context, token string) (strimzioauth.Claims, error) {
 	login, err := s.ownLogin()
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (s *strimziProvider) grant(ctx context.Context, id, secret string) (grant, 
 }
 
 // ask returns an endpoint's answer. All attempts together end after providerTimeout.
-func (s *strimziProvider) ask(ctx context.Context, e *endpoint, q question) (strimzi.Claims, error) {
+func (s *strimziProvider) ask(ctx context.Context, e *endpoint, q question) (strimzioauth.Claims, error) {
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
 	select {
@@ -147,7 +147,7 @@ func (s *strimziProvider) ask(ctx context.Context, e *endpoint, q question) (str
 	for left := s.o.Number("http.retries", 0); ; left-- {
 		data, err := e.ask(ctx, q)
 		if err == nil {
-			return strimzi.ParseClaims(data)
+			return strimzioauth.ParseClaims(data)
 		} else if left <= 0 || !temporary(err) {
 			return nil, err
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/strimzioauth"
 )
 
 // The verdicts on tokens are compared with those of the real library in test/security.
@@ -60,7 +60,7 @@ func TestStrimziRefusals(t *testing.T) {
 func TestStrimziEnvironment(t *testing.T) {
 	f := func(want string, environ ...string) {
 		t.Helper()
-		o, err := strimzi.Merge(map[string]string{"oauth.scope": "entry"}, environ)
+		o, err := strimzioauth.Merge(map[string]string{"oauth.scope": "entry"}, environ)
 		contains(t, want, o["scope"], " ", err)
 	}
 	f("entry <nil>", "OAUTH_PORT=x", "OAUTH_PROXY_SERVICE_HOST=x", "OAUTH_SERVICE_PORT_HTTP=1", "OAUTH_PORT_80_TCP_ADDR=x", "OAUTH2_X=1")
@@ -101,7 +101,7 @@ func TestStrimziKeysExpire(t *testing.T) {
 	entry, _ := p.options()
 	v := &strimziValidator{ctx: t.Context()}
 	v.provider, _ = p.strimziProvider(entry)
-	v.rules, _ = strimzi.NewRules(v.provider.o)
+	v.rules, _ = strimzioauth.NewRules(v.provider.o)
 	contains(t, "<nil>", v.fetchKeys(discard))
 	begin := time.Now()
 	f := func(seconds time.Duration, answers bool, want string) {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/sasl"
-	"github.com/highwater/highwater/internal/security/strimzi"
+	"github.com/highwater/highwater/internal/security/strimzioauth"
 )
 
 const tokenKey = "sasl.oauthbearer.token.endpoint.url"
@@ -165,7 +165,7 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 		if err != nil {
 			return grant{}, err
 		}
-		answer, _ := strimzi.ParseClaims(data) // grantOf reports that the token is missing
+		answer, _ := strimzioauth.ParseClaims(data) // grantOf reports that the token is missing
 		return grantOf(from, answer)
 	}), nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/log/storage"
-	"github.com/highwater/highwater/internal/metadata/kept"
 	"github.com/highwater/highwater/internal/metadata/pair"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
@@ -203,7 +203,7 @@ func (a *Agent) report(k *known, q standby.Query) *standby.Answer {
 	problem("take the next step", k.failure)
 	out.Problems = append(out.Problems, a.storeProblems()...)
 	if q.WithKeptTopics {
-		out.KeptTopics = new(a.o.Replicas().Kept(kept.Query{}))
+		out.KeptTopics = new(a.o.Replicas().Kept(undelete.Query{}))
 	}
 	if q.WithDetails {
 		ofCut := storage.CutFiles{Epoch: k.state.Promotion.CutEpoch}
@@ -290,12 +290,12 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 }
 
 // mergeKept joins the kept topics of the brokers that have answered.
-func mergeKept(answers []*standby.Answer) *kept.Report {
-	var reports []kept.Report
+func mergeKept(answers []*standby.Answer) *undelete.Report {
+	var reports []undelete.Report
 	for _, b := range answers {
 		if b.KeptTopics != nil {
 			reports = append(reports, *b.KeptTopics)
 		}
 	}
-	return new(kept.Merge(reports))
+	return new(undelete.Merge(reports))
 }

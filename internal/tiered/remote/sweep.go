@@ -22,7 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/metadata/kept"
+	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/tiered"
 )
 
@@ -33,7 +33,7 @@ func (m *Manager) unwanted(image *metadata.Image, p tiered.Partition) bool {
 	}
 	t := image.TopicByID(p.TopicID)
 	if t == nil {
-		return !kept.Has(image, p.TopicID)
+		return !undelete.Has(image, p.TopicID)
 	}
 	return ModeOf(image, t.Name) == storage.TierDeleted
 }
@@ -118,7 +118,7 @@ func (s *shard) sweep(ctx context.Context, segments []*tiered.Segment) {
 }
 
 func exists(image *metadata.Image, p tiered.Partition) bool {
-	return image.TopicByID(p.TopicID) != nil || kept.Has(image, p.TopicID)
+	return image.TopicByID(p.TopicID) != nil || undelete.Has(image, p.TopicID)
 }
 
 // noteLocked updates seen.

@@ -1,5 +1,5 @@
 // Package znode describes ZooKeeper's nodes and the operations on them, as plain values. Pure code
-// decides with these, and package zookeeper carries them over the network.
+// decides with these, and package zkclient carries them over the network.
 //
 // All paths are absolute within the cluster's chroot.
 package znode
