@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func compressedBatch(t testing.TB, c codec.Type, values ...string) record.Batch {
@@ -264,8 +264,8 @@ func TestOldFetchFromDisk(t *testing.T) {
 	f := func(want string) {
 		t.Helper()
 		r, p := w.begin(w.Fetch, fetchReq(2, from{1, "a", 0, 0, 0}))
-		w.fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind != vfs.OpRead {
+		w.fsys.SetFault(func(op memfs.Op) error {
+			if op.Kind != memfs.OpRead {
 				return nil
 			}
 			reads++

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // from is one partition in a Fetch request.
@@ -849,7 +849,7 @@ func BenchmarkCatchUp(b *testing.B) {
 				w.replicate("a", i, 2, 1)
 			}
 			maxBytes, calls := int32(100*len(batchOf(b, "x"))), 0
-			w.fsys.SetFault(func(vfs.Op) error { calls++; return nil })
+			w.fsys.SetFault(func(memfs.Op) error { calls++; return nil })
 			var session int32
 			b.ReportAllocs()
 			for b.Loop() {

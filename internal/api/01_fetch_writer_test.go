@@ -7,7 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A writer wakes the fetches that wait. It must not read the log for them.
@@ -18,8 +18,8 @@ func TestWaitingFetchMakesNoWriterRead(t *testing.T) {
 		req := fetchReq(12, from{1, "a", 0, 0, 0})
 		req.MaxWaitMillis, req.MinBytes = 500, minBytes
 		r, p := w.begin(w.Fetch, req)
-		w.fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRead {
+		w.fsys.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpRead {
 				t.Errorf("with a minimum of %d bytes, the writer reads %s", minBytes, op.Name)
 			}
 			return nil

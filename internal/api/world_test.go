@@ -23,7 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var start = time.UnixMilli(1_700_000_000_000)
@@ -34,7 +34,7 @@ var start = time.UnixMilli(1_700_000_000_000)
 type world struct {
 	*Broker
 	t      testing.TB
-	fsys   *vfs.Mem
+	fsys   *memfs.FS
 	set    *replica.Set
 	delta  *metadata.Delta
 	config replica.TopicConfig
@@ -47,7 +47,7 @@ type world struct {
 
 func newWorld(t testing.TB, changes ...func(*replica.Options)) *world {
 	t.Helper()
-	w := &world{t: t, fsys: vfs.NewMem(), config: replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, now: start}
+	w := &world{t: t, fsys: memfs.New(), config: replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, now: start}
 	w.conn = &rpc.Conn{ID: "test", Listener: "PLAINTEXT", Principal: "User:ANONYMOUS", Remote: netip.MustParseAddrPort("192.0.2.7:5000")}
 	o := replicatest.Options(t, 1)
 	o.Dirs = []*replica.Dir{replicatest.Dir(t, w.fsys, "/d", metadatatest.Directory)}

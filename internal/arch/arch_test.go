@@ -204,6 +204,7 @@ const (
 // exceptions lists the banned imports that a package is nevertheless allowed to use, with the
 // reasons.
 var exceptions = map[string]string{
+	"internal/vfs/memfs syscall":     "the errors that a real disk returns",
 	"internal/vfs syscall":           "numbers of errors, to tell a full disk from a broken one",
 	"internal/tiered/remote context": "only passed on to the store and the catalogue",
 	"internal/codec sync":            "pools of compressors; a pool's content reaches no result",

@@ -22,7 +22,7 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/duration internal/backoff internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/vfs/dirhealth internal/quota/admission"
+const ground = "internal/invariant internal/duration internal/backoff internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs internal/vfs/inmem internal/vfs/dirhealth internal/quota/admission"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
@@ -37,7 +37,9 @@ var packages = []row{
 	{"internal/kafka/extension/tieredmsg", pure, "internal/kafka"},
 	{"internal/codec", deterministic, "internal/invariant"},
 	{"internal/config", pure, "internal/duration internal/kerr"},
-	{"internal/vfs", deterministic, "internal/invariant"},
+	{"internal/vfs", deterministic, "internal/vfs/inmem internal/invariant"},
+	{"internal/vfs/inmem", deterministic, ""},
+	{"internal/vfs/memfs", deterministic, ""},
 	{"internal/vfs/dirhealth", pure, ""},
 	{"internal/quota/admission", deterministic, "internal/vfs internal/vfs/dirhealth"},
 	{"internal/quota/admission/admissionloop", live, ""},
@@ -202,7 +204,7 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/zookeeper/znode/znodetest"},
@@ -224,7 +226,7 @@ var packages = []row{
 	{"internal/tiered/tieredtest", tool, "internal/tiered internal/objstore"},
 	{"internal/zookeeper/znode/znodetest", tool, "internal/zookeeper/znode internal/testkit/fixture"},
 	{"internal/record/recordtest", tool, "internal/record"},
-	{"internal/partition/replica/replicatest", tool, "internal/partition/replica internal/metadata/metadatatest"},
+	{"internal/partition/replica/replicatest", tool, "internal/vfs/memfs internal/partition/replica internal/metadata/metadatatest"},
 	{"internal/coordinator/coordinatortest", tool, "internal/coordinator internal/testkit/clocktest"},
 	{"internal/quorum/raftloop/raftlooptest", tool, "internal/quorum/raft internal/record internal/log/storage"},
 	{"internal/metadata/metadatatest", tool, "internal/metadata"},

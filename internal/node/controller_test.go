@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A controller must repeat a failed registration even if no further image arrives, and stop once it
@@ -26,7 +26,7 @@ func TestRegistrationIsRepeated(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		n, fsys := &Node{shared: &shared{id: 1, log: slog.New(slog.DiscardHandler)}}, vfs.NewMem()
+		n, fsys := &Node{shared: &shared{id: 1, log: slog.New(slog.DiscardHandler)}}, memfs.New()
 		p, err := config.ParseProperties([]byte("process.roles=controller\nnode.id=1\ncontroller.listener.names=C\nlisteners=C://localhost:9093\ncontroller.quorum.voters=1@localhost:9093"))
 		must(err)
 		n.static, err = config.NewBroker(p)

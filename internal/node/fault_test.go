@@ -25,13 +25,13 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // faulty is a node with an in-memory disk that can be made to fail.
 type faulty struct {
 	c    *config.Broker
-	fsys *vfs.Mem
+	fsys *memfs.FS
 	out  lockedBuffer
 }
 
@@ -56,7 +56,7 @@ func (l *lockedBuffer) String() string {
 func formatMem(t *testing.T) *faulty {
 	t.Helper()
 	c := configure(t, "m", "log.dirs=m/one,m/two", "offsets.topic.replication.factor=1")
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	formatOn(t, fsys, c)
 	for _, d := range []string{".", "m", "m/one"} {
 		if err := fsys.SyncDir(d); err != nil {
@@ -107,13 +107,13 @@ func TestEveryDiskCallFails(t *testing.T) {
 	whole := acked
 	rng := rand.New(rand.NewPCG(1, 1))
 	calls := 0
-	round := func(fault func(op vfs.Op) error) (f *faulty, hit string, startErr, stopErr error) {
+	round := func(fault func(op memfs.Op) error) (f *faulty, hit string, startErr, stopErr error) {
 		// Everything is synced, so this is a complete copy.
 		f = &faulty{c: base.c, fsys: base.fsys.Crash(rng)}
 		acked = whole
 		var mu sync.Mutex
 		calls = 0
-		f.fsys.SetFault(func(op vfs.Op) error {
+		f.fsys.SetFault(func(op memfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
 			calls++
@@ -148,7 +148,7 @@ func TestEveryDiskCallFails(t *testing.T) {
 		defer mu.Unlock()
 		return f, hit, nil, stopErr
 	}
-	if _, _, err1, err2 := round(func(vfs.Op) error { return nil }); err1 != nil || err2 != nil {
+	if _, _, err1, err2 := round(func(memfs.Op) error { return nil }); err1 != nil || err2 != nil {
 		t.Fatal(err1, err2)
 	}
 	total := calls
@@ -160,7 +160,7 @@ func TestEveryDiskCallFails(t *testing.T) {
 	for i := range rounds {
 		at, always := 1+i*total/rounds, i%2 == 1
 		cause := []error{syscall.EIO, syscall.EIO, syscall.EACCES, syscall.ENOSPC}[i%4]
-		f, hit, startErr, stopErr := round(func(op vfs.Op) error {
+		f, hit, startErr, stopErr := round(func(op memfs.Op) error {
 			if calls == at || always && calls > at {
 				return fmt.Errorf("%s %s: %w", op.Kind, op.Name, cause) // like package os
 			}

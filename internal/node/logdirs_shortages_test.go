@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // No file can be opened until the node has tried more often than closing idle files explains.
@@ -26,8 +27,8 @@ func TestDescriptorsRunOut(t *testing.T) {
 	n := startOn(t, c, fsys)
 	cl := client(t, n)
 	refusals := 0
-	fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpOpen || op.Kind == vfs.OpCreate || op.Kind == vfs.OpSyncDir {
+	fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpOpen || op.Kind == memfs.OpCreate || op.Kind == memfs.OpSyncDir {
 			refusals++
 			if refusals%8 != 0 {
 				return vfs.ErrNoDescriptors
@@ -54,7 +55,7 @@ func TestDescriptorsRunOut(t *testing.T) {
 }
 
 // withMetadataDir is like inMemory, but the metadata log has a directory of its own.
-func withMetadataDir(t *testing.T, more ...string) (*config.Broker, *vfs.Mem) {
+func withMetadataDir(t *testing.T, more ...string) (*config.Broker, *memfs.FS) {
 	t.Helper()
 	c, fsys := inMemory(t, append(more, "metadata.log.dir=/m/meta")...)
 	meta, err := logfile.ReadMeta(fsys, "/m/b")
@@ -84,9 +85,9 @@ func TestLastLogDirWaitsForSpace(t *testing.T) {
 	}
 	write()
 	var a, b atomic.Int64 // attempts; there are 20 in a second
-	fsys.SetFault(func(op vfs.Op) error {
+	fsys.SetFault(func(op memfs.Op) error {
 		for dir, attempts := range map[string]*atomic.Int64{"/m/a/": &a, "/m/b/": &b} {
-			if op.Kind == vfs.OpWrite && strings.HasPrefix(op.Name, dir+"replication-offset-checkpoint") {
+			if op.Kind == memfs.OpWrite && strings.HasPrefix(op.Name, dir+"replication-offset-checkpoint") {
 				attempts.Add(1)
 				return &fs.PathError{Op: "write", Path: op.Name, Err: vfs.ErrNoSpace}
 			}

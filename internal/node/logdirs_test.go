@@ -28,6 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // placed returns each replica's directory according to DescribeLogDirs, and the offline
@@ -197,7 +198,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f.fsys.SetFault(func(o vfs.Op) error {
+	f.fsys.SetFault(func(o memfs.Op) error {
 		if strings.HasPrefix(o.Name, "m/two/") && strings.HasSuffix(o.Name, ".log") {
 			return syscall.EIO
 		}
@@ -220,10 +221,10 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 
 // inMemory formats a node with two in-memory log directories: /m/a, which contains the metadata
 // log, and /m/b.
-func inMemory(t *testing.T, more ...string) (*config.Broker, *vfs.Mem) {
+func inMemory(t *testing.T, more ...string) (*config.Broker, *memfs.FS) {
 	t.Helper()
 	c := configure(t, "/m", append([]string{"log.dirs=/m/a,/m/b", "broker.heartbeat.interval.ms=200"}, more...)...)
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	formatOn(t, fsys, c)
 	return c, fsys
 }
@@ -267,7 +268,7 @@ func TestLogDirFails(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fsys.SetFault(func(o vfs.Op) error {
+	fsys.SetFault(func(o memfs.Op) error {
 		if strings.HasPrefix(o.Name, "/m/b") {
 			return syscall.EIO
 		}
@@ -320,7 +321,7 @@ func TestLogDirFails(t *testing.T) {
 	}
 
 	// The disk is still unreadable at the next start.
-	fsys.SetFault(func(o vfs.Op) error {
+	fsys.SetFault(func(o memfs.Op) error {
 		if strings.HasPrefix(o.Name, "/m/b") {
 			return &os.PathError{Op: o.Kind.String(), Path: o.Name, Err: syscall.EIO}
 		}
@@ -348,7 +349,7 @@ func TestLogDirFails(t *testing.T) {
 			t.Errorf("t-%d ends at %d, %v", p, o.Offset, o.Err)
 		}
 	}
-	fsys.SetFault(func(o vfs.Op) error {
+	fsys.SetFault(func(o memfs.Op) error {
 		if strings.HasPrefix(o.Name, "/m/a") {
 			return syscall.EIO
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -337,10 +338,10 @@ func TestPowerCutWhileMetadataIsSetAside(t *testing.T) {
 		fsys := inMemoryCopy(t, top)
 		left := -1 // how many changes may follow, counted from the first rename
 		var mu sync.Mutex
-		fsys.SetFault(func(op vfs.Op) error {
+		fsys.SetFault(func(op memfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
-			if left < 0 && op.Kind == vfs.OpRename && (op.Name == log || op.Name == top+"/"+raftloop.BootstrapFile) {
+			if left < 0 && op.Kind == memfs.OpRename && (op.Name == log || op.Name == top+"/"+raftloop.BootstrapFile) {
 				left = step
 			}
 			switch {
@@ -375,9 +376,9 @@ func TestPowerCutWhileMetadataIsSetAside(t *testing.T) {
 }
 
 // inMemoryCopy returns a synced copy of a directory.
-func inMemoryCopy(t *testing.T, top string) *vfs.Mem {
+func inMemoryCopy(t *testing.T, top string) *memfs.FS {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	noError(t, filepath.WalkDir(top, func(name string, e fs.DirEntry, err error) error {
 		switch {
 		case err != nil || e.Name() == ".highwater-reserve":

@@ -21,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestMetadataLost checks that a node does not silently start a new metadata log after losing the
@@ -50,7 +51,7 @@ func TestMetadataLost(t *testing.T) {
 			c = configure(t, "m", "log.dirs=m/one,m/two", "process.roles=broker", "listeners="+own, "controller.quorum.voters=2@127.0.0.1:1")
 			limit = 200 * time.Millisecond // there is no quorum to wait for
 		}
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		formatOn(t, fsys, c)
 		if test.checkpoint != "" {
 			if err := vfs.WriteFileAtomic(fsys, "m/one", "recovery-point-offset-checkpoint", []byte(test.checkpoint)); err != nil {
@@ -85,7 +86,7 @@ func TestMetadataLost(t *testing.T) {
 func TestFirstVoterLosesLog(t *testing.T) {
 	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one", "controller.quorum.voters=", "controller.quorum.bootstrap.servers=an-alias:9093")
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	formatOn(t, fsys, c)
 	const log = "m/one/__cluster_metadata-0"
 	if err := fsys.Remove(log + "/" + raftloop.SnapshotName(kafka.OffsetAndEpoch{})); err != nil {
@@ -110,7 +111,7 @@ func TestFirstVoterLosesLog(t *testing.T) {
 func TestMetadataDamaged(t *testing.T) {
 	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one")
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	formatOn(t, fsys, c)
 	const name, content = "m/one/__cluster_metadata-0/00000000000000000000.log", "these bytes are not a batch"
 	f, err := fsys.Create(name)
@@ -136,7 +137,7 @@ func TestMetadataDamaged(t *testing.T) {
 func TestUnreadableMetadata(t *testing.T) {
 	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one", "metadata.log.max.record.bytes.between.snapshots=1")
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	formatOn(t, fsys, c)
 	if err := tryStart(t, c, fsys, wait.Patience); err != nil {
 		t.Fatal(err)
@@ -191,7 +192,7 @@ func TestUnreadableMetadata(t *testing.T) {
 }
 
 // lastSegment returns the name and contents of a partition's newest segment.
-func lastSegment(t *testing.T, fsys *vfs.Mem, partition string) (name string, data []byte) {
+func lastSegment(t *testing.T, fsys *memfs.FS, partition string) (name string, data []byte) {
 	t.Helper()
 	entries, err := fsys.List(partition)
 	if err != nil {
@@ -232,7 +233,7 @@ func TestBrokerFetchesDamagedMetadata(t *testing.T) {
 	defer stop(t, start(t, voter))
 	c := configure(t, "m", "log.dirs=m/one", "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
 		"controller.quorum.voters="+voter.StaticMap()["controller.quorum.voters"])
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{0: 8}}
 	if err := errors.Join(fsys.MkdirAll("m/one"), logfile.WriteMeta(fsys, "m/one", meta)); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -68,7 +68,7 @@ func TestOnlyControllerLosesSyncedRecords(t *testing.T) {
 func startBrokerOf(t *testing.T, voters string) *node.Node {
 	t.Helper()
 	c := configure(t, "m", "log.dirs=m/one", "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0", "controller.quorum.voters="+voters)
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{0: 8}}
 	noError(t, errors.Join(fsys.MkdirAll("m/one"), logfile.WriteMeta(fsys, "m/one", meta)))
 	return startOn(t, c, fsys)

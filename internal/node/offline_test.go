@@ -19,17 +19,17 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // clusterInMemory starts nodes with in-memory disks.
-func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*vfs.Mem) {
+func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*memfs.FS) {
 	t.Helper()
 	ctx := patient(t)
-	nodes, disks := make([]*node.Node, len(cs)), make([]*vfs.Mem, len(cs))
+	nodes, disks := make([]*node.Node, len(cs)), make([]*memfs.FS, len(cs))
 	var starting sync.WaitGroup
 	for i, c := range cs {
-		disks[i] = vfs.NewMem()
+		disks[i] = memfs.New()
 		formatOn(t, disks[i], c)
 		for j, d := range c.LogDirs {
 			meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 9, 1: byte(i), 15: byte(j)}}
@@ -119,7 +119,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 		}
 		return true
 	})
-	disks[0].SetFault(func(op vfs.Op) error {
+	disks[0].SetFault(func(op memfs.Op) error {
 		if strings.HasPrefix(op.Name, top+"/b") {
 			return syscall.EIO
 		}
@@ -174,8 +174,8 @@ func TestOfflineLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader := ts["t"].Partitions[0].Leader
-	disks[leader-1].SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead && strings.Contains(op.Name, "/t-0/") {
+	disks[leader-1].SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpRead && strings.Contains(op.Name, "/t-0/") {
 			return fs.ErrNotExist // this error takes only the partition offline, not the directory
 		}
 		return nil

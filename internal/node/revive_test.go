@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestReviveDir lets /m/b of a single node fail three times, and brings it back in each way.
@@ -75,8 +75,8 @@ func TestReviveDir(t *testing.T) {
 		}
 		written++
 	}
-	breaks := func(kinds ...vfs.OpKind) {
-		fsys.SetFault(func(op vfs.Op) error {
+	breaks := func(kinds ...memfs.OpKind) {
+		fsys.SetFault(func(op memfs.Op) error {
 			if strings.HasPrefix(op.Name, "/m/b") && (kinds == nil || slices.Contains(kinds, op.Kind)) {
 				return &fs.PathError{Op: op.Kind.String(), Path: op.Name, Err: syscall.EIO}
 			}
@@ -120,7 +120,7 @@ func TestReviveDir(t *testing.T) {
 	check(fsys.RemoveAll("/m/b"))
 	check(fsys.Rename("/m/away", "/m/b"))
 	refused("/m/b", true, "leave out --replace")
-	for _, kind := range []vfs.OpKind{vfs.OpWrite, vfs.OpSync, vfs.OpRead} {
+	for _, kind := range []memfs.OpKind{memfs.OpWrite, memfs.OpSync, memfs.OpRead} {
 		breaks(kind)
 		refused("/m/b", false, "it still doesn't work")
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/tiered/storeconf"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // tieredTopic is a node with the tiered topic t. Each record has a segment of its own.
@@ -36,7 +36,7 @@ type tieredTopic struct {
 	node     *node.Node
 	stop     func()
 	cl       *kgo.Client
-	disk     *vfs.Mem
+	disk     *memfs.FS
 	log      *logLines
 	objects  string       // a pattern
 	slow     sync.RWMutex // reads of the store wait for it

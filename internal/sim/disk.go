@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // This file contains the faults of disks: errors, flipped bits, lost logs and old backups.
@@ -28,13 +29,13 @@ func (c *RaftCluster) diskError(r *rand.Rand) {
 	// Nearly all operations are on the last segment. Half of the time, wait for a rarer one.
 	counting := r.IntN(2) == 0
 	n := c.victim(r)
-	fail := vfs.FailNth(1+r.IntN(20), errDisk, func(op vfs.Op) bool {
-		counting = counting || op.Kind == vfs.OpRename || op.Kind == vfs.OpTruncate
+	fail := memfs.FailNth(1+r.IntN(20), errDisk, func(op memfs.Op) bool {
+		counting = counting || op.Kind == memfs.OpRename || op.Kind == memfs.OpTruncate
 		return counting && !c.calm && !c.inspecting && !n.rotten
 	})
-	n.disk.SetFault(func(op vfs.Op) error {
+	n.disk.SetFault(func(op memfs.Op) error {
 		err := fail(op)
-		c.countIf(err != nil && op.Kind == vfs.OpStat && op.Name == "data/"+raftloop.BootstrapFile && len(n.durable) == 0, bootstrapUnread)
+		c.countIf(err != nil && op.Kind == memfs.OpStat && op.Name == "data/"+raftloop.BootstrapFile && len(n.durable) == 0, bootstrapUnread)
 		return err
 	})
 }
@@ -42,7 +43,7 @@ func (c *RaftCluster) diskError(r *rand.Rand) {
 // failPowerAfter cuts the power in the middle of a step, after some more changes of the logs.
 func (n *raftNode) failPowerAfter(changes int) {
 	n.failing = true
-	n.disk.SetFault(func(op vfs.Op) error {
+	n.disk.SetFault(func(op memfs.Op) error {
 		if n.c.inspecting || !strings.HasPrefix(op.Name, "logs") {
 			return nil
 		}
@@ -93,7 +94,7 @@ func (c *RaftCluster) removeLog(n *raftNode) {
 	n.kill()
 	c.w.Log("n%d loses its metadata log", n.id)
 	c.excuse(n)
-	n.disk, n.log, n.emptied, n.rotten = vfs.NewMem(), nil, true, false
+	n.disk, n.log, n.emptied, n.rotten = memfs.New(), nil, true, false
 	c.inspect(func() error { return errors.Join(n.disk.MkdirAll("data"), n.disk.SyncDir("")) })
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // logError makes one of the next writes or syncs of a broker's segments fail, if the partitions
@@ -42,11 +43,11 @@ func (d *partitions) logError(r *rand.Rand) {
 		return
 	}
 	left := 1 + r.IntN(10)
-	n.disk.SetFault(func(op vfs.Op) error {
-		if n.broker != b || op.Kind != vfs.OpWrite && op.Kind != vfs.OpSync || !strings.HasPrefix(op.Name, "logs/") || path.Ext(op.Name) != ".log" {
+	n.disk.SetFault(func(op memfs.Op) error {
+		if n.broker != b || op.Kind != memfs.OpWrite && op.Kind != memfs.OpSync || !strings.HasPrefix(op.Name, "logs/") || path.Ext(op.Name) != ".log" {
 			return nil
 		}
-		if op.Kind == vfs.OpWrite && path.Dir(op.Name) == b.failedLog {
+		if op.Kind == memfs.OpWrite && path.Dir(op.Name) == b.failedLog {
 			d.c.w.Fail("D24", "node %d appends to %s after an I/O error", n.id, op.Name)
 		}
 		left--
@@ -64,7 +65,7 @@ func (d *partitions) logError(r *rand.Rand) {
 		d.c.w.Log("n%d: %v of %s fails", n.id, op.Kind, op.Name)
 		d.c.Stats["failed segment "+op.Kind.String()+"s"]++
 		b.failedLog = path.Dir(op.Name)
-		n.lostEnds = n.lostEnds || op.Kind == vfs.OpSync // a failed sync drops its dirty pages
+		n.lostEnds = n.lostEnds || op.Kind == memfs.OpSync // a failed sync drops its dirty pages
 		return errDisk
 	})
 }
@@ -757,10 +758,10 @@ func (d *partitions) failDir(r *rand.Rand) {
 	}
 	n.do(n.life, func() error {
 		logs := b.dir().Logs()
-		n.disk.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpSync {
+		n.disk.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpSync {
 				// Its pages would stay readable without being on the disk. A remount drops them,
-				// which vfs.Mem can't do for one directory. dropUnsynced stands for both.
+				// which memfs.FS can't do for one directory. dropUnsynced stands for both.
 				return nil
 			}
 			return errDisk
@@ -918,7 +919,7 @@ func (b *broker) tryWrongDisk(r *rand.Rand, v logdirs.Revival) error {
 		{"the old disk with --replace", clusterID, v.ID, own, true, true},
 	}
 	m := mistakes[r.IntN(len(mistakes))]
-	v.FS, v.Replace = vfs.NewMem(), m.replace
+	v.FS, v.Replace = memfs.New(), m.replace
 	errs := []error{v.FS.Mkdir(v.Path)}
 	if m.cluster != "" {
 		errs = append(errs, logfile.WriteMeta(v.FS, v.Path, logfile.Meta{Version: 1, ClusterID: m.cluster, NodeID: m.node, DirectoryID: m.id}))

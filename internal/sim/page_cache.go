@@ -9,7 +9,7 @@ import (
 	"path"
 	"time"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // exitAfterError ends a process whose disk has returned an error. lossless is for crashWith, unless
@@ -49,8 +49,8 @@ func (n *raftNode) dropCacheLater(life int) {
 // failSync makes one of a node's next syncs fail.
 func (c *RaftCluster) failSync(r *rand.Rand) {
 	n := c.victim(r)
-	n.disk.SetFault(vfs.FailNth(1+r.IntN(3), errDisk, func(op vfs.Op) bool {
-		isSync := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir
+	n.disk.SetFault(memfs.FailNth(1+r.IntN(3), errDisk, func(op memfs.Op) bool {
+		isSync := op.Kind == memfs.OpSync || op.Kind == memfs.OpSyncDir
 		return isSync && !c.calm && !c.inspecting && !n.rotten
 	}))
 }

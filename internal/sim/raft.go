@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // RaftCluster is a metadata quorum and its observers.
@@ -98,7 +99,7 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 	}
 	c.net.received = c.received
 	for i := range cfg.Voters + cfg.Observers {
-		n := &raftNode{c: c, id: cfg.IDOffset + kafka.BrokerID(i+1), disk: vfs.NewMem(), old: cfg.OldNodes}
+		n := &raftNode{c: c, id: cfg.IDOffset + kafka.BrokerID(i+1), disk: memfs.New(), old: cfg.OldNodes}
 		n.dir[0], n.dir[15] = 0xd0, byte(i+1)
 		// In a dynamic quorum, an observer may become a voter.
 		n.canVote = i < cfg.Voters || cfg.Dynamic

@@ -23,7 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/transport/rpc"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const clusterID = "simulated-cluster-0000"
@@ -41,7 +41,7 @@ type raftNode struct {
 	dir kafka.DirectoryID
 	// canVote is set if process.roles contains controller.
 	canVote bool
-	disk    *vfs.Mem
+	disk    *memfs.FS
 	slow    slowness
 	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
 	lostEnds bool

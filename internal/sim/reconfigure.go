@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // reconfigurations adds and removes voters at random. It never removes one of the last two. If
@@ -129,7 +129,7 @@ func (c *RaftCluster) replaceDisk(n *raftNode) {
 	c.w.Log("n%d loses its disk", n.id)
 	c.Stats["disks replaced"]++
 	c.commit.lost[n.key()] = n.durable
-	n.disk, n.log, n.durable = vfs.NewMem(), nil, nil
+	n.disk, n.log, n.durable = memfs.New(), nil, nil
 	n.dir[1]++
 	c.format(n)
 	n.startAfter(upTo(c.w.Rand("replacements"), time.Second))

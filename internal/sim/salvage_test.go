@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/salvage"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestSalvage kills and wipes two of three controllers, during other faults and 50 metadata changes
@@ -65,7 +65,7 @@ func (s *scenario) loseQuorum() {
 	copies = slices.DeleteFunc(copies, func(c *salvage.Copy) bool { return slices.Contains(wiped, s.node(c.Meta.NodeID)) })
 	want := s.heldBy(survivors)
 	for _, n := range wiped {
-		n.disk, n.log, n.durable, n.forgot, n.emptied = vfs.NewMem(), nil, nil, false, false
+		n.disk, n.log, n.durable, n.forgot, n.emptied = memfs.New(), nil, nil, false, false
 		n.dir[1]++
 		s.format(n)
 	}

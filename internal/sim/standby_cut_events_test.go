@@ -24,7 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/standby"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // Readers process the jobs, and write to the output. One more application has the credits in its
@@ -298,7 +298,7 @@ func (e *cutEvents) failRestoration(at *side, name string) {
 	failed := false
 	at.halt(at.brokers[1:]...)
 	for _, n := range at.brokers {
-		n.disk.SetFault(func(op vfs.Op) error {
+		n.disk.SetFault(func(op memfs.Op) error {
 			if failed || !appendsTo(op, name) {
 				return nil
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestCut loses a primary under load, promotes its standby, and checks the promises of the cut.
@@ -335,7 +336,7 @@ func (s *cutScript) giveUp() {
 
 // refuseRewrite lets a broker's appends to the ledger fail during the cut.
 func (s *cutScript) refuseRewrite(n *raftNode, refused func()) {
-	n.disk.SetFault(func(op vfs.Op) error {
+	n.disk.SetFault(func(op memfs.Op) error {
 		if !appendsTo(op, ledger) || !s.west.state.CutPending() {
 			return nil
 		}
@@ -345,6 +346,6 @@ func (s *cutScript) refuseRewrite(n *raftNode, refused func()) {
 }
 
 // appendsTo reports whether a call writes to the log of a topic's first partition.
-func appendsTo(op vfs.Op, topic string) bool {
-	return op.Kind == vfs.OpWrite && strings.Contains(op.Name, topic+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
+func appendsTo(op memfs.Op, topic string) bool {
+	return op.Kind == memfs.OpWrite && strings.Contains(op.Name, topic+"-0/") && strings.HasSuffix(op.Name, logfile.LogSuffix)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestStandby takes a pair of clusters through a switch, a promotion and one of otherRounds, in any
@@ -555,8 +556,8 @@ func (s *side) refuseTails(noticed bool) (free func()) {
 }
 
 func (n *raftNode) refuseTails() {
-	n.disk.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
+	n.disk.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
 			return vfs.ErrNoSpace
 		}
 		return nil

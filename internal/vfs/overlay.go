@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs/inmem"
 )
 
 // Overlay is a file system that presents another one and keeps all changes in memory. A program can
@@ -85,7 +87,7 @@ func (o *Overlay) root(name string) *layer {
 
 func (o *Overlay) find(name string) (*layer, error) {
 	n := o.root(name)
-	for _, part := range split(name) {
+	for _, part := range inmem.Split(name) {
 		if !n.dir {
 			return nil, syscall.ENOTDIR
 		}
@@ -103,7 +105,7 @@ func (o *Overlay) find(name string) (*layer, error) {
 
 // parent returns the directory containing name, the last element of name, and the existing entry.
 func (o *Overlay) parent(name string) (dir *layer, base string, n *layer, err error) {
-	parts := split(name)
+	parts := inmem.Split(name)
 	if len(parts) == 0 {
 		return nil, "", nil, fs.ErrInvalid
 	}
@@ -130,7 +132,7 @@ func (o *Overlay) Open(name string, mode Mode) (File, error) {
 		f.base, err = o.base.Open(n.base, ReadOnly)
 	}
 	if err != nil {
-		return nil, pathError(OpOpen, name, err)
+		return nil, pathError("open", name, err)
 	}
 	return f, nil
 }
@@ -144,7 +146,7 @@ func (o *Overlay) Create(name string) (File, error) {
 		err = fs.ErrExist
 	}
 	if err != nil {
-		return nil, pathError(OpCreate, name, err)
+		return nil, pathError("create", name, err)
 	}
 	n = &layer{}
 	dir.names[base] = n
@@ -167,7 +169,7 @@ func (o *Overlay) ReadFile(name string, max int64) ([]byte, error) {
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); int64(n) < size {
-		return nil, pathError(OpRead, name, err)
+		return nil, pathError("read", name, err)
 	}
 	return b, nil
 }
@@ -207,7 +209,7 @@ func (o *Overlay) List(dir string) ([]fs.DirEntry, error) {
 		all, err = o.entries(n)
 	}
 	if err != nil {
-		return nil, pathError(OpList, dir, err)
+		return nil, pathError("list", dir, err)
 	}
 	out := make([]fs.DirEntry, 0, len(all))
 	for _, e := range all {
@@ -217,10 +219,10 @@ func (o *Overlay) List(dir string) ([]fs.DirEntry, error) {
 	return out, nil
 }
 
-func (n *layer) info(name string) memInfo {
+func (n *layer) info(name string) inmem.Info {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return memInfo{name: name, size: n.size, dir: n.dir, mod: n.mod}
+	return inmem.NewInfo(name, n.size, n.dir, n.mod)
 }
 
 // Stat describes a file or directory.
@@ -229,7 +231,7 @@ func (o *Overlay) Stat(name string) (fs.FileInfo, error) {
 	defer o.mu.Unlock()
 	n, err := o.find(name)
 	if err != nil {
-		return nil, pathError(OpStat, name, err)
+		return nil, pathError("stat", name, err)
 	}
 	return n.info(path.Base(name)), nil
 }
@@ -246,7 +248,7 @@ func (o *Overlay) SetModTime(name string, t time.Time) error {
 	defer o.mu.Unlock()
 	n, err := o.find(name)
 	if err != nil {
-		return pathError(OpSetModTime, name, err)
+		return pathError("setmodtime", name, err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -265,7 +267,7 @@ func (o *Overlay) Mkdir(name string) error {
 		err = fs.ErrExist
 	}
 	if err != nil {
-		return pathError(OpMkdir, name, err)
+		return pathError("mkdir", name, err)
 	}
 	dir.names[base] = newLayerDir()
 	return nil
@@ -276,16 +278,16 @@ func (o *Overlay) MkdirAll(name string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := o.root(name)
-	for _, part := range split(name) {
+	for _, part := range inmem.Split(name) {
 		c, err := o.child(n, part)
 		switch {
 		case err != nil:
-			return pathError(OpMkdir, name, err)
+			return pathError("mkdir", name, err)
 		case c == nil:
 			c = newLayerDir()
 			n.names[part] = c
 		case !c.dir:
-			return pathError(OpMkdir, name, syscall.ENOTDIR)
+			return pathError("mkdir", name, syscall.ENOTDIR)
 		}
 		n = c
 	}
@@ -301,7 +303,7 @@ func (o *Overlay) Rename(oldName, newName string) error {
 		err = fs.ErrNotExist
 	}
 	if err != nil {
-		return pathError(OpRename, oldName, err)
+		return pathError("rename", oldName, err)
 	}
 	to, toBase, old, err := o.parent(newName)
 	if err == nil && old != nil && old != n {
@@ -315,7 +317,7 @@ func (o *Overlay) Rename(oldName, newName string) error {
 		}
 	}
 	if err != nil {
-		return pathError(OpRename, newName, err)
+		return pathError("rename", newName, err)
 	}
 	from.names[fromBase] = nil
 	to.names[toBase] = n
@@ -343,7 +345,7 @@ func (o *Overlay) Remove(name string) error {
 		err = o.empty(n)
 	}
 	if err != nil {
-		return pathError(OpRemove, name, err)
+		return pathError("remove", name, err)
 	}
 	dir.names[base] = nil
 	return nil
@@ -358,7 +360,7 @@ func (o *Overlay) RemoveAll(name string) error {
 		return nil
 	}
 	if err != nil {
-		return pathError(OpRemove, name, err)
+		return pathError("remove", name, err)
 	}
 	dir.names[base] = nil
 	return nil
@@ -373,14 +375,14 @@ func (o *Overlay) SyncDir(dir string) error {
 		err = syscall.ENOTDIR
 	}
 	if err != nil {
-		return pathError(OpSyncDir, dir, err)
+		return pathError("syncdir", dir, err)
 	}
 	return nil
 }
 
 // OpenSyncer returns an error because an Overlay doesn't support it.
 func (o *Overlay) OpenSyncer(dir string) (Syncer, error) {
-	return nil, pathError(OpOpen, dir, errors.ErrUnsupported)
+	return nil, pathError("open", dir, errors.ErrUnsupported)
 }
 
 // Lock takes a lock that is visible only to users of this Overlay.
@@ -389,7 +391,7 @@ func (o *Overlay) Lock(name string) (Unlocker, error) {
 	defer o.mu.Unlock()
 	dir, base, n, err := o.parent(name)
 	if err != nil {
-		return nil, pathError(OpLock, name, err)
+		return nil, pathError("lock", name, err)
 	}
 	key := path.Clean(name)
 	if o.locks[key] {
@@ -398,8 +400,7 @@ func (o *Overlay) Lock(name string) (Unlocker, error) {
 	if n == nil {
 		dir.names[base] = &layer{}
 	}
-	o.locks[key] = true
-	return &heldLock[string]{&o.mu, o.locks, key}, nil
+	return inmem.Hold(&o.mu, o.locks, key), nil
 }
 
 // Space returns the size and the free space of the other file system's disk.
@@ -428,13 +429,13 @@ type overlayFile struct {
 }
 
 // begin acquires the file's lock. The caller must release it, even after an error.
-func (f *overlayFile) begin(kind OpKind) error {
+func (f *overlayFile) begin(op string) error {
 	f.n.mu.Lock()
 	switch {
 	case f.closed:
-		return pathError(kind, f.name, fs.ErrClosed)
-	case kind.Changes() && kind != OpSync && f.mode != ReadWrite:
-		return pathError(kind, f.name, syscall.EBADF)
+		return pathError(op, f.name, fs.ErrClosed)
+	case (op == "write" || op == "truncate" || op == "allocate") && f.mode != ReadWrite:
+		return pathError(op, f.name, syscall.EBADF)
 	}
 	return nil
 }
@@ -444,13 +445,13 @@ func (f *overlayFile) Name() string { return f.name }
 func (f *overlayFile) Fd() (uintptr, bool) { return 0, false }
 
 func (f *overlayFile) ReadAt(p []byte, off int64) (int, error) {
-	err := f.begin(OpRead)
+	err := f.begin("read")
 	defer f.n.mu.Unlock()
 	switch {
 	case err != nil:
 		return 0, err
 	case off < 0:
-		return 0, pathError(OpRead, f.name, syscall.EINVAL)
+		return 0, pathError("read", f.name, syscall.EINVAL)
 	case len(p) == 0:
 		return 0, nil
 	case off >= f.n.size:
@@ -494,10 +495,10 @@ func (f *overlayFile) readLocked(p []byte, off int64) error {
 }
 
 func (f *overlayFile) WriteAt(p []byte, off int64) (int, error) {
-	err := f.begin(OpWrite)
+	err := f.begin("write")
 	defer f.n.mu.Unlock()
 	if err == nil && off < 0 {
-		err = pathError(OpWrite, f.name, syscall.EINVAL)
+		err = pathError("write", f.name, syscall.EINVAL)
 	}
 	if err != nil {
 		return 0, err
@@ -543,10 +544,10 @@ func (f *overlayFile) blockLocked(i int64) ([]byte, error) {
 }
 
 func (f *overlayFile) Truncate(size int64) error {
-	err := f.begin(OpTruncate)
+	err := f.begin("truncate")
 	defer f.n.mu.Unlock()
 	if err == nil && size < 0 {
-		err = pathError(OpTruncate, f.name, syscall.EINVAL)
+		err = pathError("truncate", f.name, syscall.EINVAL)
 	}
 	if err != nil {
 		return err
@@ -564,7 +565,7 @@ func (f *overlayFile) Truncate(size int64) error {
 }
 
 func (f *overlayFile) Allocate(size int64) error {
-	err := f.begin(OpAllocate)
+	err := f.begin("allocate")
 	defer f.n.mu.Unlock()
 	if err == nil {
 		f.n.size = max(f.n.size, size)
@@ -573,13 +574,13 @@ func (f *overlayFile) Allocate(size int64) error {
 }
 
 func (f *overlayFile) Sync() error {
-	err := f.begin(OpSync)
+	err := f.begin("sync")
 	f.n.mu.Unlock()
 	return err
 }
 
 func (f *overlayFile) Size() (int64, error) {
-	err := f.begin(OpStat)
+	err := f.begin("stat")
 	defer f.n.mu.Unlock()
 	if err != nil {
 		return 0, err
@@ -588,7 +589,7 @@ func (f *overlayFile) Size() (int64, error) {
 }
 
 func (f *overlayFile) Close() error {
-	err := f.begin(OpClose)
+	err := f.begin("close")
 	defer f.n.mu.Unlock()
 	if err != nil {
 		return err
@@ -599,3 +600,5 @@ func (f *overlayFile) Close() error {
 	}
 	return nil
 }
+
+func pathError(op, name string, err error) error { return &fs.PathError{Op: op, Path: name, Err: err} }

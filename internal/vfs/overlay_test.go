@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/vfstest"
 )
 
 func TestOverlay(t *testing.T) {
-	vfstest.Run(t, func(t *testing.T) vfs.FS { return vfs.NewOverlay(vfs.NewMem()) })
+	vfstest.Run(t, func(t *testing.T) vfs.FS { return vfs.NewOverlay(memfs.New()) })
 }
 
 // TestOverlayKeepsBase changes files through an Overlay and compares them with a copy changed in
@@ -19,7 +20,7 @@ func TestOverlay(t *testing.T) {
 func TestOverlayKeepsBase(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		base := vfs.NewMem()
+		base := memfs.New()
 		content := make([]byte, rng.IntN(20_000))
 		for i := range content {
 			content[i] = byte(rng.Uint32())
@@ -31,7 +32,7 @@ func TestOverlayKeepsBase(t *testing.T) {
 		if err = errors.Join(err, f.Close(), base.MkdirAll("/d")); err != nil {
 			t.Fatal(err)
 		}
-		base.SetFault(func(op vfs.Op) error {
+		base.SetFault(func(op memfs.Op) error {
 			if op.Kind.Changes() {
 				t.Errorf("%v %s", op.Kind, op.Name)
 			}

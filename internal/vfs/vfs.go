@@ -1,7 +1,5 @@
 // Package vfs defines the minimal file system interface that storage code uses. Package vfs/osfs
-// implements it for the operating system's file system. Mem is an in-memory implementation that can
-// inject errors and simulate a power failure, after which any subset of the unsynced writes and
-// renames may survive, and the last write may be torn.
+// implements it for the operating system's file system, and vfs/memfs in memory, for tests.
 //
 // All calls are synchronous. Names are slash-separated paths relative to the root of the file
 // system. Errors wrap fs.ErrNotExist, fs.ErrExist, syscall.ENOSPC and so on, making errors.Is work

@@ -23,6 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var (
@@ -71,9 +72,9 @@ func damage(t *testing.T, seed uint64) *wrongFiles {
 }
 
 // disk returns a new file system containing the files.
-func (d *wrongFiles) disk(t *testing.T) *vfs.Mem {
+func (d *wrongFiles) disk(t *testing.T) *memfs.FS {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	for _, dir := range d.dirs {
 		if err := m.MkdirAll(dir); err != nil {
 			t.Fatal(err)

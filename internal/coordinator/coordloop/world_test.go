@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var t0 = time.UnixMilli(1_700_000_000_000)
@@ -133,7 +133,7 @@ func (a *reply) String() string {
 // world contains a broker that leads the only partition of __consumer_offsets, with one follower.
 type world struct {
 	t       testing.TB
-	fsys    *vfs.Mem
+	fsys    *memfs.FS
 	set     *replica.Set
 	delta   *metadata.Delta
 	config  replica.TopicConfig
@@ -144,7 +144,7 @@ type world struct {
 func newWorld(t testing.TB) *world {
 	t.Helper()
 	w := &world{t: t, config: replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, delta: metadatatest.NewDelta(t)}
-	w.fsys = vfs.NewMem()
+	w.fsys = memfs.New()
 	o := replicatest.Options(t, self)
 	o.Dirs = []*replica.Dir{replicatest.Dir(t, w.fsys, "/d", metadatatest.Directory), replicatest.Dir(t, w.fsys, "/e", kafka.DirectoryID{7: 78})}
 	o.Config = func(*metadata.Image, string) replica.TopicConfig { return w.config }

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // The cut is at 200, and its window begins at 100. The groups' partition starts at offset 10.
@@ -111,7 +111,7 @@ func wordsOf(t *testing.T, topic string, batches []record.Batch) string {
 
 // cutBatches returns the batches of a log after the cut.
 func cutBatches(t *testing.T, topic string, batches []record.Batch) (out []record.Batch, _ *Edit) {
-	fsys, now := vfs.NewMem(), time.UnixMilli(300)
+	fsys, now := memfs.New(), time.UnixMilli(300)
 	must.Succeed(t, fsys.Mkdir("logs"))
 	dir, err := storage.OpenDir("logs", storage.Options{FS: fsys, Files: storage.NewFiles(fsys, 8), ProducerExpiration: storage.Never})
 	must.Succeed(t, err)

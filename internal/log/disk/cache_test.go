@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func createFiles(t testing.TB, c *Cache, n int) (files []*File) {
@@ -35,7 +35,7 @@ func touch(t *testing.T, x *File) {
 
 // The test hangs if it fails.
 func TestOpenFileNeedsNoSharedLock(t *testing.T) {
-	c := NewCache(vfs.NewMem(), 2)
+	c := NewCache(memfs.New(), 2)
 	x := createFiles(t, c, 2)[0]
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +46,7 @@ func TestOpenFileNeedsNoSharedLock(t *testing.T) {
 }
 
 func TestBusyFileStaysOpen(t *testing.T) {
-	c := NewCache(vfs.NewMem(), 4)
+	c := NewCache(memfs.New(), 4)
 	files := createFiles(t, c, 20)
 	for _, other := range files[1:] {
 		touch(t, files[0])
@@ -58,7 +58,7 @@ func TestBusyFileStaysOpen(t *testing.T) {
 }
 
 func TestConcurrentUsersKeepTheLimit(t *testing.T) {
-	c := NewCache(vfs.NewMem(), 3)
+	c := NewCache(memfs.New(), 3)
 	files := createFiles(t, c, 7)
 	var users sync.WaitGroup
 	for step := range 8 {
@@ -83,7 +83,7 @@ func TestConcurrentUsersKeepTheLimit(t *testing.T) {
 // BenchmarkUsesOfABatch makes the five uses of a batch with three replicas and two groups. Each
 // goroutine has its own file, so the time falls with -cpu unless they share a lock.
 func BenchmarkUsesOfABatch(b *testing.B) {
-	c := NewCache(vfs.NewMem(), 1000)
+	c := NewCache(memfs.New(), 1000)
 	files := make(chan *File, 1000)
 	for _, x := range createFiles(b, c, cap(files)) {
 		files <- x

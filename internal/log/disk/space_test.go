@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func TestDefaultReserve(t *testing.T) {
@@ -33,7 +34,7 @@ func (n noAllocate) Stat(name string) (fs.FileInfo, error) {
 }
 
 func TestReserveFileWithoutAllocate(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := holdSpace(noAllocate{fsys}, "f", 0, 200_000); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // writebackTest has pieces of 256 KB, and counts in KB.
@@ -25,7 +26,7 @@ type writebackTest struct {
 }
 
 func newWritebackTest(t *testing.T) *writebackTest {
-	w := &writebackTest{t: t, cache: NewCache(vfs.NewMem(), 2000), files: map[string]*File{}}
+	w := &writebackTest{t: t, cache: NewCache(memfs.New(), 2000), files: map[string]*File{}}
 	w.Enable(256<<10, func() { w.woken = true })
 	return w
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // volume is a page cache in front of a disk that is stalled until the test resumes it.
@@ -36,7 +37,7 @@ func onVolume(t *testing.T, test func(*testing.T, *volume)) {
 	synctest.Test(t, func(t *testing.T) {
 		gates := admission.NewGates([]string{"d"}, 1, time.Now).Dir("d")
 		v := &volume{t: t, gate: gates.Reads, resumed: make(chan struct{}), cached: map[page]bool{}}
-		v.files = disk.DirFiles{Cache: disk.NewCache(vfs.NewMem(), 10), Reads: New(gates, v)}
+		v.files = disk.DirFiles{Cache: disk.NewCache(memfs.New(), 10), Reads: New(gates, v)}
 		v.files.Reads.Start()
 		test(t, v)
 		v.files.Reads.Wait()

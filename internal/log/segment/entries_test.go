@@ -5,12 +5,12 @@ import (
 
 	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestSound counts the entries of an index too long for a single read.
 func TestSound(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	const entries = 100_000
 	b := make([]byte, 0, entries*logfile.OffsetEntrySize)
 	for i := range uint32(entries) {

@@ -10,13 +10,13 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // logWithGaps writes and closes a log with one offset for each letter: d is data of producer 8, c
 // and a are its markers, and p is data without a producer. The batches of capital letters are then
 // removed from the files. A space begins a segment.
-func logWithGaps(t *testing.T, fsys *vfs.Mem, script string) {
+func logWithGaps(t *testing.T, fsys *memfs.FS, script string) {
 	t.Helper()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	o := recordtest.Sequenced(8, 0)
@@ -56,7 +56,7 @@ func TestRebuildKeepsLostMarkers(t *testing.T) {
 	f := func(script string, want []span, index ...span) {
 		t.Helper()
 		for _, compact := range []bool{false, true} {
-			fsys, c := vfs.NewMem(), DefaultConfig()
+			fsys, c := memfs.New(), DefaultConfig()
 			c.Compact = compact
 			logWithGaps(t, fsys, script)
 			var entries []logfile.AbortedEntry
@@ -114,7 +114,7 @@ func TestRebuildKeepsLostMarkers(t *testing.T) {
 // The border of a log that isn't compacted may lie above a lost marker. A producer snapshot still
 // knows that the transaction has ended.
 func TestRebuildAboveLostMarker(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	logWithGaps(t, fsys, "dCp da p")
 	d, l, _ := reopen(t, fsys, DefaultConfig())
 	scanLog(t, l)
@@ -130,7 +130,7 @@ func TestRebuildAboveLostMarker(t *testing.T) {
 
 // Damage in an earlier segment doesn't excuse an entry that later batches contradict.
 func TestRebuildGoesPastDamage(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	logWithGaps(t, fsys, "dp dda p")
 	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		clear(b[record.Batch(b).Size():])
@@ -150,7 +150,7 @@ func TestRebuildGoesPastDamage(t *testing.T) {
 
 func TestRecoveryKeepsSyncedTransactionIndex(t *testing.T) {
 	for _, script := range []string{"dCda ", "dAda ", "dA "} {
-		fsys, c := vfs.NewMem(), DefaultConfig()
+		fsys, c := memfs.New(), DefaultConfig()
 		c.Compact = true
 		logWithGaps(t, fsys, script)
 		must(t, fsys.Remove("d/"+logfile.CleanShutdownFile))

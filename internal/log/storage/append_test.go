@@ -12,14 +12,14 @@ import (
 
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func TestFollowerRollsLikeLeader(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	c := DefaultConfig()
 	c.SegmentBytes = 5000
-	leaderFS, followerFS := vfs.NewMem(), vfs.NewMem()
+	leaderFS, followerFS := memfs.New(), memfs.New()
 	_, leader := faultLog(t, leaderFS, c)
 	_, follower := faultLog(t, followerFS, c)
 	now := time.UnixMilli(1000)

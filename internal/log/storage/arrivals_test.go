@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func TestExamineReadsOneSegmentOnce(t *testing.T) {
 	operations := func(batches int) int64 {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, smallSegments())
 		write(t, l, batches, 1000)
 		if err := d.Close(1); err != nil {
@@ -25,7 +25,7 @@ func TestExamineReadsOneSegmentOnce(t *testing.T) {
 		offset := l.EndOffset() - 1
 		examine := func() int64 {
 			var n int64
-			fsys.SetFault(func(vfs.Op) error { n++; return nil })
+			fsys.SetFault(func(memfs.Op) error { n++; return nil })
 			err := l.Arrivals().Examine(offset, func() bool { return false })
 			if newest, _, known := l.Arrivals().Retained(offset); err != nil || !known || newest != 1000 {
 				t.Fatal(newest, known, err)
@@ -45,7 +45,7 @@ func TestExamineReadsOneSegmentOnce(t *testing.T) {
 
 // TestExamineAnswersForAReaderThatMoves has a reader that passes any range which is read for it.
 func TestExamineAnswersForAReaderThatMoves(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, smallSegments())
 	write(t, l, 15, 1000)
 	if err := d.Close(1); err != nil {

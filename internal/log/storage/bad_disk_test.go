@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // badDisk is a file system that changes a byte in each write to the files that match.
@@ -35,7 +36,7 @@ func (f badFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func onBadDisk(t *testing.T, match string) *Log {
-	l, err := newDir(t, &badDisk{vfs.NewMem(), match}).Create(faultPartition, kafka.TopicID{1}, compactedConfig(), time.UnixMilli(0))
+	l, err := newDir(t, &badDisk{memfs.New(), match}).Create(faultPartition, kafka.TopicID{1}, compactedConfig(), time.UnixMilli(0))
 	must(t, err)
 	numbered(t, l, 20)
 	return l
@@ -58,9 +59,9 @@ func TestDamagedSavedTail(t *testing.T) {
 }
 
 func TestMoveToBadDisk(t *testing.T) {
-	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, from := faultLog(t, memfs.New(), DefaultConfig())
 	numbered(t, from, 5)
-	l := newFuture(t, &badDisk{vfs.NewMem(), logfile.LogSuffix})
+	l := newFuture(t, &badDisk{memfs.New(), logfile.LogSuffix})
 	for range 10 {
 		if _, done, _, _ := CopyTo(l).CopyFrom(from, 1<<20, nil, time.UnixMilli(0)); done {
 			t.Fatal("the damaged copy has caught up")
@@ -73,10 +74,10 @@ func TestMoveToBadDisk(t *testing.T) {
 
 // The original of a move is damaged after it was copied.
 func TestDamagedOriginalOfMove(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, from := faultLog(t, fsys, DefaultConfig())
 	numbered(t, from, 5)
-	l := newFuture(t, vfs.NewMem())
+	l := newFuture(t, memfs.New())
 	_, _, _, err := CopyTo(l).CopyFrom(from, 1, nil, time.UnixMilli(0))
 	must(t, err, damageAt(fsys, 0))
 	copyAll(t, l, from)
@@ -87,8 +88,8 @@ func TestDamagedOriginalOfMove(t *testing.T) {
 
 // The original of a move is compacted while the copy's disk is away.
 func TestCompactedOriginalOfMove(t *testing.T) {
-	_, from := keyed(t, vfs.NewMem(), 20)
-	l := newFuture(t, vfs.NewMem())
+	_, from := keyed(t, memfs.New(), 20)
+	l := newFuture(t, memfs.New())
 	copyBatch := func() error {
 		_, _, _, err := CopyTo(l).CopyFrom(from, 1, nil, cleanNow)
 		return err

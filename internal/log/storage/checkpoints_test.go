@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // must fails the test if any of the calls has failed.
@@ -26,7 +26,7 @@ func copySingles(t *testing.T, l *Log, epoch kafka.LeaderEpoch, end kafka.Offset
 }
 
 // openAgain opens the log after its process has ended.
-func openAgain(t *testing.T, fsys *vfs.Mem) *Log {
+func openAgain(t *testing.T, fsys *memfs.FS) *Log {
 	t.Helper()
 	_, l, err := startLogs(fsys, DefaultConfig())
 	must(t, err)
@@ -34,7 +34,7 @@ func openAgain(t *testing.T, fsys *vfs.Mem) *Log {
 }
 
 // checkpointedLog returns a log with the offsets 40 to 49 that all four checkpoint files list.
-func checkpointedLog(t *testing.T, fsys *vfs.Mem) (*Dir, *Log) {
+func checkpointedLog(t *testing.T, fsys *memfs.FS) (*Dir, *Log) {
 	t.Helper()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	copySingles(t, l, 1, 50)
@@ -51,7 +51,7 @@ func TestNewLogInheritsNoCheckpoint(t *testing.T) {
 	writers := []func(*Checkpoints) error{(*Checkpoints).WriteRecoveryPoints, (*Checkpoints).WriteStartOffsets, (*Checkpoints).WriteHighWatermarks, (*Checkpoints).WriteCleanedOffsets}
 	for _, restart := range []bool{false, true} {
 		for written := range 1 << len(writers) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := checkpointedLog(t, fsys)
 			name, err := d.Delete(l, [16]byte{1})
 			must(t, err, d.RemovePartition(name))
@@ -82,7 +82,7 @@ func TestNewLogInheritsNoCheckpoint(t *testing.T) {
 func TestTruncationLowersCheckpoints(t *testing.T) {
 	f := func(truncate func(*Log) error, end, wantStart, wantHW kafka.Offset) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := checkpointedLog(t, fsys)
 		must(t, truncate(l))
 		copySingles(t, l, 2, end)

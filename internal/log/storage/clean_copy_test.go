@@ -6,7 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A cleaner, also Kafka's, converts messages of an old format to batches without a leader epoch.
@@ -15,7 +15,7 @@ func TestCopyOfCleanedOldFormat(t *testing.T) {
 	c := smallSegments()
 	c.Compact, c.SegmentBytes = true, 110
 	create := func() *Log {
-		l, err := newDir(t, vfs.NewMem()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
+		l, err := newDir(t, memfs.New()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // compact is the workload into which the errors are injected. It appends records and cleans the log
@@ -60,10 +60,10 @@ func TestCompactionEveryCallFails(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err   error
-		match func(op vfs.Op) bool
+		match func(op memfs.Op) bool
 	}{
-		{syscall.EIO, func(vfs.Op) bool { return true }},
-		{syscall.ENOSPC, func(op vfs.Op) bool { return op.Kind.Changes() && op.Kind != vfs.OpRemove }},
+		{syscall.EIO, func(memfs.Op) bool { return true }},
+		{syscall.ENOSPC, func(op memfs.Op) bool { return op.Kind.Changes() && op.Kind != memfs.OpRemove }},
 	} {
 		went := map[bool]int{} // counts how often the log continued (true) or failed (false)
 		begin := func(seed uint64) *cleanWorld {
@@ -88,7 +88,7 @@ func TestCompactionEveryCallFails(t *testing.T) {
 			for n := 1; ; n += few(1, 7) {
 				w := begin(seed)
 				seen, hit := 0, ""
-				w.fsys.SetFault(func(op vfs.Op) error {
+				w.fsys.SetFault(func(op memfs.Op) error {
 					if !c.match(op) {
 						return nil
 					}

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A record that doesn't fit into memory is found by its time, and compacted like any other.
@@ -22,7 +22,7 @@ func TestCleanHugeRecord(t *testing.T) {
 			c := DefaultConfig()
 			c.Compact, c.Delete, c.DeleteRetention = true, false, time.Hour
 			c.SegmentBytes = 100 // each batch begins a segment
-			l, err := newDir(t, vfs.NewMem()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
+			l, err := newDir(t, memfs.New()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +78,7 @@ func TestCleanPassesOverBatch(t *testing.T) {
 	c := DefaultConfig()
 	c.Compact, c.Delete, c.DeleteRetention = true, false, time.Hour
 	c.SegmentBytes = 100 // each batch begins a segment
-	l, err := newDir(t, vfs.NewMem()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
+	l, err := newDir(t, memfs.New()).Create(modelPartition, kafka.TopicID{1}, c, cleanNow)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // cleanWorld runs random operations on a compacted log. A model tracks every record and its
@@ -27,7 +27,7 @@ import (
 type cleanWorld struct {
 	t      testing.TB
 	rng    *rand.Rand
-	fsys   *vfs.Mem
+	fsys   *memfs.FS
 	config Config
 	now    time.Time
 	dir    *Dir
@@ -94,7 +94,7 @@ type heldSlice struct {
 
 func newCleanWorld(t testing.TB, seed uint64) *cleanWorld {
 	w := &cleanWorld{
-		t: t, rng: rand.New(rand.NewPCG(seed, 11)), fsys: vfs.NewMem(), now: time.UnixMilli(1_700_000_000_000), complete: -1,
+		t: t, rng: rand.New(rand.NewPCG(seed, 11)), fsys: memfs.New(), now: time.UnixMilli(1_700_000_000_000), complete: -1,
 		producers: map[kafka.ProducerID]*cleanProducer{},
 	}
 	c := smallSegments()
@@ -934,7 +934,7 @@ func TestCompactionPowerCuts(t *testing.T) {
 			for i := 0; err == nil && i < 200; i++ {
 				err = w.step()
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+			if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, life %d: %v", seed, life, err)
 			}
 			if err = w.crash(); err != nil {
@@ -973,7 +973,7 @@ func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 					w.durable = w.end
 				}
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+			if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, cut after %d: %v", seed, cut, err)
 			}
 			for outcome := range few(3, 1) {

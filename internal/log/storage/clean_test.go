@@ -15,13 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var cleanNow = time.UnixMilli(1_700_000_000_000)
 
 // keyed creates a compacted log with small segments. Each round writes the same four keys.
-func keyed(t *testing.T, fsys *vfs.Mem, rounds int) (*Dir, *Log) {
+func keyed(t *testing.T, fsys *memfs.FS, rounds int) (*Dir, *Log) {
 	t.Helper()
 	d := newDir(t, fsys)
 	c := smallSegments()
@@ -84,7 +84,7 @@ func clean(t *testing.T, l *Log, now time.Time, pace func(int) error) (CleanStat
 func TestCleanGivesWay(t *testing.T) {
 	f := func(what string, do func(d *Dir, l *Log) error, end kafka.Offset) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := keyed(t, fsys, 20)
 		_, err := clean(t, l, cleanNow, func(int) error {
 			return do(d, l)
@@ -113,7 +113,7 @@ func TestCleanGivesWay(t *testing.T) {
 // that are appended later should be treated as dirty, and the checkpoint on disk should reflect
 // that.
 func TestTruncationMakesDirty(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := keyed(t, fsys, 20)
 	s, err := clean(t, l, cleanNow, nil)
 	if err != nil || l.CleanedTo() != s.EndOffset || s.EndOffset < 20 {
@@ -149,7 +149,7 @@ func TestTruncationMakesDirty(t *testing.T) {
 
 // A log ends below its cleaned offset, and grows past it before the cleaner looks.
 func TestLostEndMakesDirty(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := keyed(t, fsys, 20)
 	l.SetCleanedTo(l.EndOffset() + 1)
 	must(t, d.Checkpoints().WriteCleanedOffsets(), d.Close(1))
@@ -214,7 +214,7 @@ func TestCleanLegacyTombstones(t *testing.T) {
 		{1, 3, []time.Duration{retention + time.Millisecond, 0, 0, -time.Hour}, "[1 2 3]"},
 		{1, 3, []time.Duration{0, 0, 0, 1000 * time.Hour}, "[0 1 2]"}, // a dirty one can go, too
 	} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := newDir(t, fsys)
 		config := smallSegments()
 		config.Compact, config.Delete, config.SegmentBytes, config.DeleteRetention = true, false, 50, retention
@@ -308,7 +308,7 @@ func TestReplacedTwice(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := keyed(t, fsys, 20)
 			d.o.Files.SetLimit(1) // close all files that are not in use
 			c := *l.Config()
@@ -359,7 +359,7 @@ func TestReplacedTwice(t *testing.T) {
 // superseded. Kafka's cleaner fails in this case. Ours writes an empty batch header of magic 2,
 // which preserves the log's next offset.
 func TestCleanLegacyTail(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d := newDir(t, fsys)
 	c := smallSegments()
 	c.Compact, c.SegmentBytes = true, 110
@@ -397,7 +397,7 @@ func TestCleanLegacyTail(t *testing.T) {
 // TestTruncatedWhileCleaned truncates the log just before a clean would advance the cleaned offset.
 // Records that are appended later should be treated as dirty.
 func TestTruncatedWhileCleaned(t *testing.T) {
-	_, l := keyed(t, vfs.NewMem(), 6)
+	_, l := keyed(t, memfs.New(), 6)
 	rw, err := l.BeginRewrite()
 	must(t, err)
 	defer rw.Close()
@@ -413,7 +413,7 @@ func TestTruncatedWhileCleaned(t *testing.T) {
 // TestCleanKeepsModTime verifies that a segment that replaces several others gets the modification
 // time of the last one. Retention uses that time for records without timestamps.
 func TestCleanKeepsModTime(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, l := keyed(t, fsys, 20)
 	if _, err := clean(t, l, cleanNow, nil); err != nil {
 		t.Fatal(err)
@@ -447,7 +447,7 @@ func TestCleanKeepsModTime(t *testing.T) {
 // While a record is left, the marker should be retained, even if the same producer has other
 // transactions.
 func TestCleanDropsLoneMarkers(t *testing.T) {
-	_, l := keyed(t, vfs.NewMem(), 0)
+	_, l := keyed(t, memfs.New(), 0)
 	write := func(id kafka.ProducerID, sequence int32, key string) {
 		o := record.DefaultBatchOptions(0)
 		if id >= 0 {

@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // flush.ms must not wait for a clock that was set back.
 func TestFlushAfterClockStep(t *testing.T) {
 	c := DefaultConfig()
 	c.FlushInterval = time.Second
-	_, l := faultLog(t, vfs.NewMem(), c)
+	_, l := faultLog(t, memfs.New(), c)
 	now := time.UnixMilli(1_700_000_000_000)
 	must(t, l.FlushAt(now))
 	numbered(t, l, 1)
@@ -22,7 +22,7 @@ func TestFlushAfterClockStep(t *testing.T) {
 
 // Only a time with a monotonic reading is safe from steps of the wall clock. Round removes it.
 func TestRemovalsUseTheMonotonicClock(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), compactedConfig())
+	_, l := faultLog(t, memfs.New(), compactedConfig())
 	numbered(t, l, 20)
 	_, err := clean(t, l, time.Now(), nil)
 	must(t, err)

@@ -8,12 +8,12 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func TestRestOfCut(t *testing.T) {
 	for _, config := range []Config{DefaultConfig(), compactedConfig()} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		_, l := faultLog(t, fsys, config)
 		numbered(t, l, 10)
 		files := CutFiles{Log: l, Epoch: 7}
@@ -35,7 +35,7 @@ func TestRestOfCut(t *testing.T) {
 }
 
 func TestRestOfTwoTruncations(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, l := faultLog(t, memfs.New(), DefaultConfig())
 	numbered(t, l, 10)
 	files, now := CutFiles{Log: l, Epoch: 7}, time.UnixMilli(0)
 	for _, from := range []kafka.Offset{6, 3} {
@@ -53,7 +53,7 @@ func TestRestOfTwoTruncations(t *testing.T) {
 // same replica has saved later, as a follower.
 func TestRestBesideAbortedBatches(t *testing.T) {
 	for _, cut := range []kafka.Offset{7, 10} {
-		_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+		_, l := faultLog(t, memfs.New(), DefaultConfig())
 		numbered(t, l, 10)
 		files, now := CutFiles{Log: l, Epoch: 7}, time.UnixMilli(0)
 		_, err := files.SaveSome(2, cut, func(b record.Batch) bool { return b.BaseOffset() == 2 })

@@ -13,14 +13,14 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // directoryRows returns the rows about log directories as a whole.
 func directoryRows() map[string]deletion {
 	c := deletionConfig()
 	// work does what a running node does with a directory: it writes, creates a log and stops.
-	work := func(fsys *vfs.Mem, vanish func() error) error {
+	work := func(fsys *memfs.FS, vanish func() error) error {
 		d, l, err := startLogs(fsys, c)
 		if err != nil {
 			return err
@@ -41,7 +41,7 @@ func directoryRows() map[string]deletion {
 		note(d.Checkpoints().WriteHighWatermarks())
 		note(d.Close(1))
 		for _, err := range errs {
-			if errors.Is(err, vfs.ErrPowerFailure) {
+			if errors.Is(err, memfs.ErrPowerFailure) {
 				return err
 			}
 		}
@@ -50,7 +50,7 @@ func directoryRows() map[string]deletion {
 		}
 		return nil
 	}
-	stopped := func(t *testing.T, fsys *vfs.Mem) {
+	stopped := func(t *testing.T, fsys *memfs.FS) {
 		t.Helper()
 		d, l := faultLog(t, fsys, c)
 		numbered(t, l, 30)
@@ -61,14 +61,14 @@ func directoryRows() map[string]deletion {
 	return map[string]deletion{
 		"`.highwater-probe` is written and deleted.": {
 			prepare: stopped,
-			act: func(fsys *vfs.Mem) error {
+			act: func(fsys *memfs.FS) error {
 				d, _, err := startLogs(fsys, c)
 				if err != nil {
 					return err
 				}
 				return errors.Join(d.Space().Probe(), fsys.SyncDir("d"))
 			},
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				d, l, err := startLogs(fsys, c)
 				if err != nil || l.EndOffset() == 0 {
 					t.Fatalf("the next start: %v", err)
@@ -80,10 +80,10 @@ func directoryRows() map[string]deletion {
 		},
 		"A log directory is never created by a running node.": {
 			prepare: stopped,
-			act: func(fsys *vfs.Mem) error {
+			act: func(fsys *memfs.FS) error {
 				return work(fsys, func() error { return errors.Join(fsys.RemoveAll("d"), fsys.SyncDir(".")) })
 			},
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				entries, err := fsys.List("d")
 				if done && !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("there is a log directory again: %v, %v", entries, err)
@@ -95,7 +95,7 @@ func directoryRows() map[string]deletion {
 				}
 			},
 			without: func(t *testing.T) {
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				if _, _, err := startLogs(fsys, c); err == nil {
 					t.Error("a start without a log directory succeeded")
 				}
@@ -107,8 +107,8 @@ func directoryRows() map[string]deletion {
 		"A log directory goes offline because it was deleted or unmounted.": {
 			prepare: stopped,
 			// The rename simulates a lost mount: the files are elsewhere, and come back later.
-			act: func(fsys *vfs.Mem) error { return work(fsys, func() error { return fsys.Rename("d", "away") }) },
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			act: func(fsys *memfs.FS) error { return work(fsys, func() error { return fsys.Rename("d", "away") }) },
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				if _, err := fsys.Stat("d"); err != nil {
 					if err := fsys.Rename("away", "d"); err != nil {
 						t.Fatal(err)
@@ -124,7 +124,7 @@ func directoryRows() map[string]deletion {
 				}
 			},
 			without: func(t *testing.T) {
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				d, _ := faultLog(t, fsys, c)
 				if _, err := d.Create(kafka.TopicPartition{Topic: "other"}, kafka.TopicID{2}, c, time.UnixMilli(0)); err != nil {
 					t.Fatal(err)
@@ -136,14 +136,14 @@ func directoryRows() map[string]deletion {
 		},
 		"`.kafka_cleanshutdown` is deleted.": {
 			prepare: stopped,
-			act: func(fsys *vfs.Mem) error {
+			act: func(fsys *memfs.FS) error {
 				_, l, err := startLogs(fsys, c)
 				for i := 0; err == nil && i < 8; i++ {
 					_, err = plain(l, 300)
 				}
 				return err
 			},
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				_, err := fsys.Stat("d/" + logfile.CleanShutdownFile)
 				if done && err == nil {
 					t.Error("the mark is there after unsynced writes")
@@ -161,7 +161,7 @@ func directoryRows() map[string]deletion {
 				}
 			},
 			without: func(t *testing.T) {
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				stopped(t, fsys)
 				d, err := OpenDir("d", Options{FS: fsys, Files: NewFiles(fsys, 64)})
 				if err = errors.Join(err, d.Abandon()); err != nil {
@@ -178,7 +178,7 @@ func directoryRows() map[string]deletion {
 				l.SetCleanedTo(6)
 				return errors.Join(err, d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 			}),
-			act: func(fsys *vfs.Mem) error {
+			act: func(fsys *memfs.FS) error {
 				d, l, err := startLogs(fsys, c)
 				if err != nil {
 					return err
@@ -190,7 +190,7 @@ func directoryRows() map[string]deletion {
 				l.SetCleanedTo(10)
 				return errors.Join(l.Flush(30), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 			},
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				for name, offsets := range map[string][2]kafka.Offset{logfile.RecoveryPointsFile: {12, 30}, logfile.StartOffsetsFile: {5, 9}, logfile.HighWatermarksFile: {30, 29}, logfile.CleanerOffsetsFile: {6, 10}} {
 					b, err := fsys.ReadFile("d/"+name, 1000)
 					old, replaced := fmt.Sprintf("0\n1\nf 0 %d\n", offsets[0]), fmt.Sprintf("0\n1\nf 0 %d\n", offsets[1])
@@ -203,7 +203,7 @@ func directoryRows() map[string]deletion {
 				// A log that can't be opened keeps its line, but a log without a directory loses
 				// it.
 				for _, gone := range []bool{false, true} {
-					fsys := vfs.NewMem()
+					fsys := memfs.New()
 					killedLog(c)(t, fsys)
 					if gone {
 						if err := fsys.RemoveAll("d/f-0"); err != nil {
@@ -235,8 +235,8 @@ func runningRows() map[string]deletion {
 	c := deletionConfig()
 	compacted := compactedConfig()
 	// opened returns an action on an open log.
-	opened := func(c Config, act func(d *Dir, l *Log) error) func(fsys *vfs.Mem) error {
-		return func(fsys *vfs.Mem) error {
+	opened := func(c Config, act func(d *Dir, l *Log) error) func(fsys *memfs.FS) error {
+		return func(fsys *memfs.FS) error {
 			d, l, err := startLogs(fsys, c)
 			if err != nil {
 				return err
@@ -259,7 +259,7 @@ func runningRows() map[string]deletion {
 				}
 				return d.Checkpoints().WriteStartOffsets()
 			}),
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
 				if from := l.LogStartOffset(); from > 17 || done && from == 0 || !slices.Equal(got, span(from, 30)) {
 					t.Errorf("the log begins at %d and has %v", from, got)
@@ -267,7 +267,7 @@ func runningRows() map[string]deletion {
 			},
 			without: func(t *testing.T) {
 				f := func(what string, c Config, hw kafka.Offset) {
-					fsys := vfs.NewMem()
+					fsys := memfs.New()
 					killedLog(c)(t, fsys)
 					_, l, err := startLogs(fsys, c)
 					if err != nil {
@@ -300,7 +300,7 @@ func runningRows() map[string]deletion {
 				_, err = l.RemoveDeleted(time.UnixMilli(2000))
 				return errors.Join(err, d.Checkpoints().WriteCleanedOffsets())
 			}),
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, compacted)
 				for o := kafka.Offset(25); o < 30; o++ { // the newest record of each key
 					if !slices.Contains(got, o) {
@@ -313,7 +313,7 @@ func runningRows() map[string]deletion {
 			},
 			without: func(t *testing.T) {
 				// The new segment is incomplete.
-				unfinished := both(killedLog(compacted), func(t *testing.T, fsys *vfs.Mem) {
+				unfinished := both(killedLog(compacted), func(t *testing.T, fsys *memfs.FS) {
 					put(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.CleanedSuffix, []byte("half a segment"))
 				})
 				deletion{prepare: unfinished, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
@@ -330,7 +330,7 @@ func runningRows() map[string]deletion {
 				}
 				return l.Flush(20)
 			}),
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
 				if end := l.EndOffset(); end < 20 || end > 30 || !slices.Equal(got, span(0, end)) || done && end != 20 {
 					t.Errorf("the log ends at %d and has %v", end, got)
@@ -350,14 +350,14 @@ func runningRows() map[string]deletion {
 						}
 						return l.Flush(100)
 					}),
-					check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+					check: func(t *testing.T, fsys *memfs.FS, done bool) {
 						l, got := restarted(t, fsys, c)
 						if done && (len(got) > 0 || l.EndOffset() != 100) {
 							t.Errorf("the log ends at %d and has %v", l.EndOffset(), got)
 						}
 					},
 				}.run(t)
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				killedLog(c)(t, fsys)
 				_, l, err := startLogs(fsys, c)
 				if err := errors.Join(err, l.TruncateTo(30, time.UnixMilli(0))); err != nil || l.EndOffset() != 30 {
@@ -378,8 +378,8 @@ func startRows() map[string]deletion {
 			t.Fatal(err)
 		}
 	}
-	damaged := both(whole, func(t *testing.T, fsys *vfs.Mem) { must(t, damageAt(fsys, 20)) })
-	gap := both(whole, func(t *testing.T, fsys *vfs.Mem) {
+	damaged := both(whole, func(t *testing.T, fsys *memfs.FS) { must(t, damageAt(fsys, 20)) })
+	gap := both(whole, func(t *testing.T, fsys *memfs.FS) {
 		base, _ := segmentOf(fsys, 20)
 		removeSegment(t, fsys, base)
 	})
@@ -391,7 +391,7 @@ func startRows() map[string]deletion {
 		return d.Checkpoints().WriteStartOffsets()
 	})
 	// leftovers adds files that are obsolete according to their names.
-	leftovers := both(whole, func(t *testing.T, fsys *vfs.Mem) {
+	leftovers := both(whole, func(t *testing.T, fsys *memfs.FS) {
 		for _, name := range []string{
 			logfile.SegmentName(0, logfile.LogSuffix) + logfile.DeletedSuffix, logfile.SegmentName(0, logfile.IndexSuffix) + logfile.DeletedSuffix,
 			logfile.SegmentName(4, logfile.LogSuffix) + logfile.CleanedSuffix, logfile.SegmentName(4, logfile.IndexSuffix) + logfile.CleanedSuffix, logfile.EpochsFile + ".tmp",
@@ -402,7 +402,7 @@ func startRows() map[string]deletion {
 	compacted := compactedConfig()
 	// swap is the final state of a compaction that replaces the first two segments: the new files
 	// are named .swap.
-	swap := both(killedLog(compacted), func(t *testing.T, fsys *vfs.Mem) {
+	swap := both(killedLog(compacted), func(t *testing.T, fsys *memfs.FS) {
 		second, _ := segmentOf(fsys, 4)
 		files := contents(t, fsys, "d/f-0")
 		put(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.SwapSuffix, append(bytes.Clone(files[logfile.SegmentName(0, logfile.LogSuffix)]), files[logfile.SegmentName(second, logfile.LogSuffix)]...))
@@ -415,28 +415,28 @@ func startRows() map[string]deletion {
 		"After a crash, a segment is truncated before a damaged batch, and later segments get the suffix `.aside`.": {
 			prepare: damaged,
 			act:     start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(c, 0, 20)(t, fsys, true)
 				keepsSegments(t, fsys, whole, 21)
 			},
 			without: func(t *testing.T) {
-				unchanged(t, "below the recovery point", c, whole, func(fsys *vfs.Mem) error { return damageAt(fsys, 5) }, false)
+				unchanged(t, "below the recovery point", c, whole, func(fsys *memfs.FS) error { return damageAt(fsys, 5) }, false)
 			},
 		},
 		"The start truncates half a batch at the end of a synced log.": {
-			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(synced, func(t *testing.T, fsys *memfs.FS) {
 				base, _ := segmentOf(fsys, 29)
 				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-5] })
 			}),
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.Health().MissingEnd() != 30 {
 					t.Errorf("the log has %v, and misses the end %d", got, l.Health().MissingEnd())
 				}
 			},
 			without: func(t *testing.T) {
 				for what, last := range map[string]int{"first": 0, "last": 1} {
-					fsys := vfs.NewMem()
+					fsys := memfs.New()
 					synced(t, fsys)
 					base, size := segmentOf(fsys, 29)
 					name := logfile.SegmentName(base, logfile.LogSuffix)
@@ -452,37 +452,37 @@ func startRows() map[string]deletion {
 			},
 		},
 		"After a crash, the start truncates destroyed batches at the end of a synced log.": {
-			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) { must(t, damageAt(fsys, 29)) }),
+			prepare: both(synced, func(t *testing.T, fsys *memfs.FS) { must(t, damageAt(fsys, 29)) }),
 			act:     start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				l, got := restarted(t, fsys, c)
 				if aside := namesWith(t, fsys, logfile.AsideSuffix); !slices.Equal(got, span(0, 29)) || l.Health().MissingEnd() != 30 || len(aside) == 0 {
 					t.Errorf("the log has %v, misses the end %d, and has set aside %v", got, l.Health().MissingEnd(), aside)
 				}
 			},
 			without: func(t *testing.T) {
-				unchanged(t, "an intact batch follows", c, synced, func(fsys *vfs.Mem) error { return damageAt(fsys, 28) }, false)
+				unchanged(t, "an intact batch follows", c, synced, func(fsys *memfs.FS) error { return damageAt(fsys, 28) }, false)
 			},
 		},
 		"After a crash, segments behind a gap get the suffix `.aside`.": {
 			prepare: gap,
 			act:     start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
-				original := vfs.NewMem()
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
+				original := memfs.New()
 				whole(t, original)
 				base, _ := segmentOf(original, 20)
 				has(c, 0, base)(t, fsys, true)
 				keepsSegments(t, fsys, gap, base)
 			},
 			without: func(t *testing.T) {
-				unchanged(t, "below the recovery point", c, whole, func(fsys *vfs.Mem) error {
+				unchanged(t, "below the recovery point", c, whole, func(fsys *memfs.FS) error {
 					base, _ := segmentOf(fsys, 5)
 					removeSegment(t, fsys, base)
 					return nil
 				}, false)
 				cleaned := killedLog(compacted, func(d *Dir, l *Log) error { l.SetCleanedTo(24); return d.Checkpoints().WriteCleanedOffsets() })
-				fsys := vfs.NewMem()
-				both(cleaned, func(t *testing.T, fsys *vfs.Mem) {
+				fsys := memfs.New()
+				both(cleaned, func(t *testing.T, fsys *memfs.FS) {
 					base, _ := segmentOf(fsys, 20)
 					removeSegment(t, fsys, base)
 				})(t, fsys)
@@ -492,7 +492,7 @@ func startRows() map[string]deletion {
 			},
 		},
 		"All segments are deleted at the start.": {
-			prepare: both(below, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(below, func(t *testing.T, fsys *memfs.FS) {
 				for name := range contents(t, fsys, "d/f-0") {
 					if base, _, ok := logfile.ParseSegmentName(name); ok && base > 10 {
 						must(t, fsys.Remove("d/f-0/"+name))
@@ -500,7 +500,7 @@ func startRows() map[string]deletion {
 				}
 			}),
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				if l, got := restarted(t, fsys, c); len(got) > 0 || l.LogStartOffset() != 25 || l.EndOffset() != 25 {
 					t.Errorf("the log has offsets %d to %d, and records %v", l.LogStartOffset(), l.EndOffset(), got)
 				}
@@ -510,7 +510,7 @@ func startRows() map[string]deletion {
 		"`.deleted`, `.cleaned` and `.tmp` files are removed at the start.": {
 			prepare: leftovers,
 			act:     start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(c, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
 					if name != logfile.SegmentListFile && name != logfile.BorderFile && strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
@@ -519,7 +519,7 @@ func startRows() map[string]deletion {
 				}
 			},
 			without: func(t *testing.T) {
-				unchanged(t, "other names", c, whole, func(fsys *vfs.Mem) error {
+				unchanged(t, "other names", c, whole, func(fsys *memfs.FS) error {
 					put(t, fsys, "d/f-0/notes.txt", []byte("x"))
 					put(t, fsys, "d/f-0/"+logfile.SegmentName(3, logfile.LogSuffix)+logfile.AsideSuffix, []byte("x"))
 					return nil
@@ -529,7 +529,7 @@ func startRows() map[string]deletion {
 		"`.swap` files take the place of segments at the start.": {
 			prepare: swap,
 			act:     start(compacted),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(compacted, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
 					if strings.HasSuffix(name, logfile.SwapSuffix) {
@@ -540,24 +540,24 @@ func startRows() map[string]deletion {
 			without: func(t *testing.T) {
 				// One of the new files hasn't been renamed to .swap yet, so the old segments should
 				// be kept.
-				half := both(swap, func(t *testing.T, fsys *vfs.Mem) {
+				half := both(swap, func(t *testing.T, fsys *memfs.FS) {
 					name := "d/f-0/" + logfile.SegmentName(0, logfile.IndexSuffix)
 					must(t, fsys.Rename(name+logfile.SwapSuffix, name+logfile.CleanedSuffix))
 				})
 				deletion{prepare: half, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 				name := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix) + logfile.SwapSuffix
-				flipped := both(swap, func(t *testing.T, fsys *vfs.Mem) { must(t, fsys.FlipBit(name, 100*8)) })
+				flipped := both(swap, func(t *testing.T, fsys *memfs.FS) { must(t, fsys.FlipBit(name, 100*8)) })
 				deletion{prepare: flipped, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
-				emptied := both(swap, func(t *testing.T, fsys *vfs.Mem) {
+				emptied := both(swap, func(t *testing.T, fsys *memfs.FS) {
 					edit(t, fsys, name, func([]byte) []byte { return nil })
 					edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix)+logfile.SwapSuffix, func([]byte) []byte { return logfile.TimeEntry{Timestamp: 1005, Relative: 5}.Append(nil) })
 				})
 				deletion{prepare: emptied, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
-				unchanged(t, "damaged, and an original is renamed", compacted, flipped, func(fsys *vfs.Mem) error {
+				unchanged(t, "damaged, and an original is renamed", compacted, flipped, func(fsys *memfs.FS) error {
 					first := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
 					return fsys.Rename(first, first+logfile.DeletedSuffix)
 				}, true)
-				advised := both(flipped, func(t *testing.T, fsys *vfs.Mem) {
+				advised := both(flipped, func(t *testing.T, fsys *memfs.FS) {
 					first := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
 					must(t, fsys.Rename(first, first+logfile.DeletedSuffix))
 					d := newDir(t, fsys)
@@ -571,16 +571,16 @@ func startRows() map[string]deletion {
 			},
 		},
 		"Indexes are rebuilt or removed.": {
-			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(whole, func(t *testing.T, fsys *memfs.FS) {
 				base, _ := segmentOf(fsys, 25)
 				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.IndexSuffix), func(b []byte) []byte { return append(b, 1, 2, 3) })
 				must(t, fsys.Remove("d/f-0/"+logfile.SegmentName(base, logfile.TimeIndexSuffix)))
 				put(t, fsys, "d/f-0/"+logfile.SegmentName(7777, logfile.IndexSuffix), nil)
 			}),
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(c, 0, 30)(t, fsys, true)
-				original := vfs.NewMem()
+				original := memfs.New()
 				whole(t, original)
 				_, _, err := startLogs(original, c)
 				must(t, err)
@@ -596,14 +596,14 @@ func startRows() map[string]deletion {
 			},
 		},
 		"Producer snapshots are removed.": {
-			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(whole, func(t *testing.T, fsys *memfs.FS) {
 				base, _ := segmentOf(fsys, 25)
 				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.SnapshotSuffix), func(b []byte) []byte { b[3] ^= 1; return b })
 				put(t, fsys, "d/f-0/"+logfile.SegmentName(7777, logfile.SnapshotSuffix), []byte("above the end"))
 				put(t, fsys, "d/f-0/"+logfile.SegmentName(1, logfile.SnapshotSuffix), []byte("of no segment"))
 			}),
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				l, got := restarted(t, fsys, c)
 				if ps := l.Producers(); len(got) != 30 || len(ps) != 1 || ps[0].LastSequence != 29 {
 					t.Errorf("records %v, producers %+v", got, ps)
@@ -616,35 +616,35 @@ func startRows() map[string]deletion {
 			},
 		},
 		"`partition.metadata` is removed and written again.": {
-			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(whole, func(t *testing.T, fsys *memfs.FS) {
 				edit(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, func(b []byte) []byte { return b[:15] })
 			}),
-			act: func(fsys *vfs.Mem) error {
+			act: func(fsys *memfs.FS) error {
 				_, l, err := startLogs(fsys, c)
 				if err != nil {
 					return err
 				}
 				return l.SetTopicID(kafka.TopicID{1})
 			},
-			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
 				if id := l.TopicID(); len(got) != 30 || id != (kafka.TopicID{1}) && (done || !id.IsZero()) {
 					t.Errorf("topic id %v, records %v", id, got)
 				}
 			},
 			without: func(t *testing.T) {
-				unchanged(t, "another content", c, whole, func(fsys *vfs.Mem) error {
+				unchanged(t, "another content", c, whole, func(fsys *memfs.FS) error {
 					put(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, []byte("version: 0\ntopic_id: x\n"))
 					return nil
 				}, true)
 			},
 		},
 		"`leader-epoch-checkpoint` is rebuilt from the batches.": {
-			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
+			prepare: both(whole, func(t *testing.T, fsys *memfs.FS) {
 				put(t, fsys, "d/f-0/"+logfile.EpochsFile, []byte("0\n1\n1"))
 			}),
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				l, got := restarted(t, fsys, c)
 				if e := l.Epochs(); len(got) != 30 || !slices.Equal(e, []logfile.EpochStart{{Epoch: 1, Start: 0}}) {
 					t.Errorf("epochs %v, records %v", e, got)
@@ -652,7 +652,7 @@ func startRows() map[string]deletion {
 			},
 			without: func(t *testing.T) {
 				// Epochs without batches can't be rebuilt, so a valid file should be kept.
-				empty := func(t *testing.T, fsys *vfs.Mem) {
+				empty := func(t *testing.T, fsys *memfs.FS) {
 					killedLog(c, func(_ *Dir, l *Log) error { return errors.Join(l.AssignEpoch(4, 30), l.AssignEpoch(9, 30)) })(t, fsys)
 				}
 				unchanged(t, "a valid file", c, empty, nil, false)

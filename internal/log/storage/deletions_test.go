@@ -21,16 +21,17 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // deletion tests one row.
 type deletion struct {
 	// prepare writes the state of the disk before the action. All of it is synced.
-	prepare func(t *testing.T, fsys *vfs.Mem)
+	prepare func(t *testing.T, fsys *memfs.FS)
 	// act performs the action and returns an error after a power failure.
-	act func(fsys *vfs.Mem) error
+	act func(fsys *memfs.FS) error
 	// check verifies the disk after a restart. done is set if the power failed after the action.
-	check func(t *testing.T, fsys *vfs.Mem, done bool)
+	check func(t *testing.T, fsys *memfs.FS, done bool)
 	// without verifies that nothing is deleted without the evidence. It is nil if the evidence is
 	// only a file name.
 	without func(t *testing.T)
@@ -38,12 +39,12 @@ type deletion struct {
 
 func (d deletion) run(t *testing.T) {
 	for cut := 0; ; cut++ {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d.prepare(t, fsys)
 		syncAll(t, fsys)
 		fsys.FailPowerAfter(cut)
 		err := d.act(fsys)
-		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+		if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 			t.Fatalf("cut after %d calls: %v", cut, err)
 		}
 		for outcome := range uint64(few(5, 2)) {
@@ -98,8 +99,8 @@ func numbered(t *testing.T, l *Log, n int) {
 
 // killedLog writes 30 numbered records, the first 12 of them below the recovery point, and then
 // kills the process.
-func killedLog(c Config, then ...func(d *Dir, l *Log) error) func(t *testing.T, fsys *vfs.Mem) {
-	return func(t *testing.T, fsys *vfs.Mem) {
+func killedLog(c Config, then ...func(d *Dir, l *Log) error) func(t *testing.T, fsys *memfs.FS) {
+	return func(t *testing.T, fsys *memfs.FS) {
 		t.Helper()
 		d, l := faultLog(t, fsys, c)
 		numbered(t, l, 12)
@@ -154,8 +155,8 @@ func startLogs(fsys vfs.FS, c Config) (*Dir, *Log, error) {
 }
 
 // start returns an action that only starts the node.
-func start(c Config) func(fsys *vfs.Mem) error {
-	return func(fsys *vfs.Mem) error {
+func start(c Config) func(fsys *memfs.FS) error {
+	return func(fsys *memfs.FS) error {
 		_, _, err := startLogs(fsys, c)
 		return err
 	}
@@ -208,7 +209,7 @@ func span(from, to kafka.Offset) (out []kafka.Offset) {
 
 // restarted opens the log twice, as after two kills, and returns it with the offsets of its
 // records. Both starts must find the same records.
-func restarted(t *testing.T, fsys *vfs.Mem, c Config) (*Log, []kafka.Offset) {
+func restarted(t *testing.T, fsys *memfs.FS, c Config) (*Log, []kafka.Offset) {
 	t.Helper()
 	var before []kafka.Offset
 	for again := range 2 {
@@ -232,8 +233,8 @@ func restarted(t *testing.T, fsys *vfs.Mem, c Config) (*Log, []kafka.Offset) {
 }
 
 // has returns a check for a log containing exactly these offsets.
-func has(c Config, from, to kafka.Offset) func(t *testing.T, fsys *vfs.Mem, done bool) {
-	return func(t *testing.T, fsys *vfs.Mem, _ bool) {
+func has(c Config, from, to kafka.Offset) func(t *testing.T, fsys *memfs.FS, done bool) {
+	return func(t *testing.T, fsys *memfs.FS, _ bool) {
 		t.Helper()
 		if l, got := restarted(t, fsys, c); !slices.Equal(got, span(from, to)) || l.EndOffset() != to {
 			t.Errorf("the log has %v and ends at %d, want %d to %d", got, l.EndOffset(), from, to)
@@ -243,9 +244,9 @@ func has(c Config, from, to kafka.Offset) func(t *testing.T, fsys *vfs.Mem, done
 
 // unchanged starts a node on the disk state left by prepare and change. The files of the log must
 // be the same afterwards, except for those that every start writes.
-func unchanged(t *testing.T, what string, c Config, prepare func(t *testing.T, fsys *vfs.Mem), change func(fsys *vfs.Mem) error, refused bool) {
+func unchanged(t *testing.T, what string, c Config, prepare func(t *testing.T, fsys *memfs.FS), change func(fsys *memfs.FS) error, refused bool) {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	prepare(t, fsys)
 	if change != nil {
 		if err := change(fsys); err != nil {
@@ -269,8 +270,8 @@ func unchanged(t *testing.T, what string, c Config, prepare func(t *testing.T, f
 }
 
 // both returns a prepare function that also changes files.
-func both(prepare func(t *testing.T, fsys *vfs.Mem), change func(t *testing.T, fsys *vfs.Mem)) func(t *testing.T, fsys *vfs.Mem) {
-	return func(t *testing.T, fsys *vfs.Mem) {
+func both(prepare func(t *testing.T, fsys *memfs.FS), change func(t *testing.T, fsys *memfs.FS)) func(t *testing.T, fsys *memfs.FS) {
+	return func(t *testing.T, fsys *memfs.FS) {
 		t.Helper()
 		prepare(t, fsys)
 		change(t, fsys)
@@ -278,14 +279,14 @@ func both(prepare func(t *testing.T, fsys *vfs.Mem), change func(t *testing.T, f
 }
 
 // damageAt flips a bit in the batch at this offset.
-func damageAt(fsys *vfs.Mem, offset kafka.Offset) error {
+func damageAt(fsys *memfs.FS, offset kafka.Offset) error {
 	base, size := segmentOf(fsys, offset)
 	return fsys.FlipBit("d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), (int64(offset-base)*size+100)*8)
 }
 
 // segmentOf returns the base offset of the segment containing an offset of a numbered log, and the
 // size of its batches.
-func segmentOf(fsys *vfs.Mem, offset kafka.Offset) (base kafka.Offset, size int64) {
+func segmentOf(fsys *memfs.FS, offset kafka.Offset) (base kafka.Offset, size int64) {
 	entries, err := fsys.List("d/f-0")
 	if err != nil {
 		panic(err)
@@ -308,9 +309,9 @@ func segmentOf(fsys *vfs.Mem, offset kafka.Offset) (base kafka.Offset, size int6
 
 // keepsSegments verifies that all segments written by prepare still exist, either under their own
 // names or as .aside.
-func keepsSegments(t *testing.T, fsys *vfs.Mem, prepare func(t *testing.T, fsys *vfs.Mem), from kafka.Offset) {
+func keepsSegments(t *testing.T, fsys *memfs.FS, prepare func(t *testing.T, fsys *memfs.FS), from kafka.Offset) {
 	t.Helper()
-	original := vfs.NewMem()
+	original := memfs.New()
 	prepare(t, original)
 	now := contents(t, fsys, "d/f-0")
 	for name, b := range contents(t, original, "d/f-0") {

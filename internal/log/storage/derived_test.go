@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // derivedFile is a kind of derived file. entry is the size of its entries, and header the number of
@@ -83,7 +83,7 @@ func stoppedWorld(t *testing.T, seed uint64, compacted, clean bool) *cleanWorld 
 // after returns a copy of a stopped world. left decides what remains of each file.
 func (w *cleanWorld) after(t *testing.T, left func(name string, b []byte) []byte) *cleanWorld {
 	c := *w
-	c.fsys, c.rng, c.records = vfs.NewMem(), rand.New(rand.NewPCG(1, 1)), slices.Clone(w.records)
+	c.fsys, c.rng, c.records = memfs.New(), rand.New(rand.NewPCG(1, 1)), slices.Clone(w.records)
 	must(t, c.fsys.MkdirAll(w.log.Path()))
 	for _, dir := range []string{"data/d", w.log.Path()} {
 		files := contents(t, w.fsys, dir)
@@ -233,7 +233,7 @@ func TestTransactionIndexIsCheckedOnce(t *testing.T) {
 // A time index has lost the entry with the largest timestamp. Retention must not use an older one.
 func TestRetentionWithShortTimeIndex(t *testing.T) {
 	for _, entries := range []int{0, 1} {
-		fsys, c := vfs.NewMem(), deletionConfig()
+		fsys, c := memfs.New(), deletionConfig()
 		c.SegmentBytes, c.RetentionTime = 1<<20, time.Minute
 		d, l := faultLog(t, fsys, c)
 		for _, ms := range []int64{1000, 2000, 3000, 900_000, 4000, 5000, 6000} {
@@ -309,9 +309,9 @@ func (w *cleanWorld) restartWithLosses(t *testing.T) (lost []string, err error) 
 }
 
 // segmentReads returns how often f reads from segments.
-func segmentReads(fsys *vfs.Mem, f func()) (n int) {
-	fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logfile.LogSuffix) {
+func segmentReads(fsys *memfs.FS, f func()) (n int) {
+	fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpRead && strings.HasSuffix(op.Name, logfile.LogSuffix) {
 			n++
 		}
 		return nil
@@ -330,7 +330,7 @@ func appendPages(t *testing.T, l *Log, n int, ms int64) {
 
 // A transaction that is still open has no marker. A fetch must not search the whole log for one.
 func TestCheckStopsAtOpenTransaction(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	appendPages(t, l, 1, 1000)
 	for _, id := range []kafka.ProducerID{8, 9} {
@@ -363,7 +363,7 @@ func TestCheckStopsAtOpenTransaction(t *testing.T) {
 // and appends must not wait until all of that is read, but retention must know what is there.
 func TestTimeIndexThatEndsEarly(t *testing.T) {
 	for _, cut := range []bool{false, true} {
-		fsys, c := vfs.NewMem(), DefaultConfig()
+		fsys, c := memfs.New(), DefaultConfig()
 		c.RetentionTime = time.Minute
 		d, l := faultLog(t, fsys, c)
 		appendPages(t, l, 150, 1000)
@@ -379,10 +379,10 @@ func TestTimeIndexThatEndsEarly(t *testing.T) {
 		}
 		l.SetHighWatermark(l.EndOffset())
 		locked := 0
-		fsys.SetFault(func(op vfs.Op) error {
+		fsys.SetFault(func(op memfs.Op) error {
 			if l.mu.TryLock() {
 				l.mu.Unlock()
-			} else if op.Kind == vfs.OpRead {
+			} else if op.Kind == memfs.OpRead {
 				locked++
 			}
 			return nil
@@ -395,7 +395,7 @@ func TestTimeIndexThatEndsEarly(t *testing.T) {
 
 // An offset index has lost most of its entries. Otherwise each fetch would read all headers since.
 func TestShortOffsetIndexIsRebuilt(t *testing.T) {
-	fsys, name := vfs.NewMem(), "d/f-0/"+logfile.SegmentName(0, logfile.IndexSuffix)
+	fsys, name := memfs.New(), "d/f-0/"+logfile.SegmentName(0, logfile.IndexSuffix)
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for ms := range int64(1000) {
 		appendPages(t, l, 1, 1000+ms)

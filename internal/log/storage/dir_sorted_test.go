@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // Logs is complete and sorted after any changes, and leaves its earlier results alone.
 func TestLogsAfterChanges(t *testing.T) {
-	fsys, random := vfs.NewMem(), rand.New(rand.NewPCG(1, 2))
+	fsys, random := memfs.New(), rand.New(rand.NewPCG(1, 2))
 	if err := fsys.Mkdir("/d"); err != nil {
 		t.Fatal(err)
 	}

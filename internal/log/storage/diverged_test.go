@@ -12,10 +12,11 @@ import (
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // savedTail returns the offsets in a log's .diverged files. It fails if one is unfinished.
-func savedTail(t *testing.T, fsys *vfs.Mem, l *Log) (offsets []kafka.Offset) {
+func savedTail(t *testing.T, fsys *memfs.FS, l *Log) (offsets []kafka.Offset) {
 	t.Helper()
 	entries, err := fsys.List(l.path)
 	if err != nil {
@@ -41,10 +42,10 @@ func savedTail(t *testing.T, fsys *vfs.Mem, l *Log) (offsets []kafka.Offset) {
 }
 
 func TestSaveTailOnFullDisk(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	killedLog(DefaultConfig())(t, fsys)
 	l, _ := restarted(t, fsys, DefaultConfig())
-	fsys.SetFault(vfs.FailNth(1, vfs.ErrNoSpace, func(op vfs.Op) bool { return op.Kind == vfs.OpWrite }))
+	fsys.SetFault(memfs.FailNth(1, vfs.ErrNoSpace, func(op memfs.Op) bool { return op.Kind == memfs.OpWrite }))
 	if _, err := l.SaveTail(20); !errors.Is(err, vfs.ErrNoSpace) || savedTail(t, fsys, l) != nil {
 		t.Fatalf("error %v, saved %v", err, savedTail(t, fsys, l))
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestDuplicatesAreKnownAfterACrash makes a producer retry its last five batches after the process
@@ -18,7 +18,7 @@ import (
 // segments rolled in between. This is not trivial, because a producer snapshot contains only the
 // last batch of each producer.
 func TestDuplicatesAreKnownAfterACrash(t *testing.T) {
-	checkDuplicates(t, func(fsys *vfs.Mem, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
+	checkDuplicates(t, func(fsys *memfs.FS, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
 		if err := d.Abandon(); err != nil {
 			return nil, nil, err
 		}
@@ -30,7 +30,7 @@ func TestDuplicatesAreKnownAfterACrash(t *testing.T) {
 
 // A deletion refuses the writes that wait for their replication, although the log has them.
 func TestDuplicatesAreKnownAfterUndelete(t *testing.T) {
-	checkDuplicates(t, func(_ *vfs.Mem, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
+	checkDuplicates(t, func(_ *memfs.FS, d *Dir, l *Log, now time.Time) (*Dir, *Log, error) {
 		if err := d.Kept().Keep(l, logfile.Kept{Intact: true}, [16]byte{1}); err != nil {
 			return nil, nil, err
 		}
@@ -39,10 +39,10 @@ func TestDuplicatesAreKnownAfterUndelete(t *testing.T) {
 	})
 }
 
-func checkDuplicates(t *testing.T, reopen func(*vfs.Mem, *Dir, *Log, time.Time) (*Dir, *Log, error)) {
+func checkDuplicates(t *testing.T, reopen func(*memfs.FS, *Dir, *Log, time.Time) (*Dir, *Log, error)) {
 	now := time.UnixMilli(1000)
 	for _, segmentBytes := range []int32{300, 700, 1500, 1 << 20} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		config := DefaultConfig()
 		config.SegmentBytes = segmentBytes
 		d, l := faultLog(t, fsys, config)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestEveryCallFails runs the model's random workload, including startup and shutdown. It fails
@@ -25,15 +25,15 @@ func TestEveryCallFails(t *testing.T) {
 		err    error
 		always bool
 		// match selects the calls that can return err.
-		match func(op vfs.Op) bool
+		match func(op memfs.Op) bool
 	}{
-		{syscall.EIO, false, func(vfs.Op) bool { return true }},
-		{syscall.EIO, true, func(vfs.Op) bool { return true }},
-		{syscall.ENOSPC, true, func(op vfs.Op) bool {
-			return op.Kind == vfs.OpWrite || op.Kind == vfs.OpCreate || op.Kind == vfs.OpMkdir || op.Kind == vfs.OpSync
+		{syscall.EIO, false, func(memfs.Op) bool { return true }},
+		{syscall.EIO, true, func(memfs.Op) bool { return true }},
+		{syscall.ENOSPC, true, func(op memfs.Op) bool {
+			return op.Kind == memfs.OpWrite || op.Kind == memfs.OpCreate || op.Kind == memfs.OpMkdir || op.Kind == memfs.OpSync
 		}},
-		{syscall.EROFS, true, func(op vfs.Op) bool {
-			return op.Kind != vfs.OpRead && op.Kind != vfs.OpList && op.Kind != vfs.OpStat && op.Kind != vfs.OpOpen
+		{syscall.EROFS, true, func(op memfs.Op) bool {
+			return op.Kind != memfs.OpRead && op.Kind != memfs.OpList && op.Kind != memfs.OpStat && op.Kind != memfs.OpOpen
 		}},
 	} {
 		for n := 1; ; n += few(1, 7) {
@@ -44,7 +44,7 @@ func TestEveryCallFails(t *testing.T) {
 			config.Preallocate = n%3 == 0
 			w := newWorld(t, seed, config)
 			seen, hit := 0, ""
-			w.fsys.SetFault(func(op vfs.Op) error {
+			w.fsys.SetFault(func(op memfs.Op) error {
 				if !c.match(op) {
 					return nil
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var faultPartition = kafka.TopicPartition{Topic: "f", Partition: 0}
@@ -38,7 +39,7 @@ func plain(l *Log, size int) (Appended, error) {
 	return l.AppendAsLeader(v, LeaderAppend{Now: time.UnixMilli(1000), LeaderEpoch: 1, Origin: record.Client})
 }
 
-func faultLog(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log) {
+func faultLog(t *testing.T, fsys *memfs.FS, c Config) (*Dir, *Log) {
 	t.Helper()
 	d := newDir(t, fsys)
 	l, err := d.Create(faultPartition, kafka.TopicID{1}, c, time.UnixMilli(0))
@@ -54,16 +55,16 @@ func faultLog(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log) {
 func TestWriteFaults(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		kind vfs.OpKind
+		kind memfs.OpKind
 		err  error
 	}{
-		{"EIO on write", vfs.OpWrite, syscall.EIO},
-		{"EIO on sync", vfs.OpSync, syscall.EIO},
-		{"EIO on create", vfs.OpCreate, syscall.EIO},
-		{"ENOSPC on sync", vfs.OpSync, syscall.ENOSPC},
+		{"EIO on write", memfs.OpWrite, syscall.EIO},
+		{"EIO on sync", memfs.OpSync, syscall.EIO},
+		{"EIO on create", memfs.OpCreate, syscall.EIO},
+		{"ENOSPC on sync", memfs.OpSync, syscall.ENOSPC},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			config := DefaultConfig()
 			config.SegmentBytes = 1500
 			d, l := faultLog(t, fsys, config)
@@ -73,7 +74,7 @@ func TestWriteFaults(t *testing.T) {
 			if err := l.Flush(1); err != nil {
 				t.Fatal(err)
 			}
-			fsys.SetFault(vfs.FailNth(1, c.err, func(op vfs.Op) bool { return op.Kind == c.kind }))
+			fsys.SetFault(memfs.FailNth(1, c.err, func(op memfs.Op) bool { return op.Kind == c.kind }))
 			var err error
 			end := kafka.Offset(0)
 			for range 20 {
@@ -88,7 +89,7 @@ func TestWriteFaults(t *testing.T) {
 			if !errors.Is(err, c.err) || !errors.Is(err, ErrFailed) {
 				t.Fatalf("append and flush: %v", err)
 			}
-			if c.kind != vfs.OpSync && l.EndOffset() != end {
+			if c.kind != memfs.OpSync && l.EndOffset() != end {
 				t.Errorf("the failed append is visible: end %d, was %d", l.EndOffset(), end)
 			}
 			fsys.SetFault(nil)
@@ -110,7 +111,7 @@ func TestWriteFaults(t *testing.T) {
 				t.Errorf("read after the fault: %d bytes, %v", s.Len(), err)
 			}
 			s.Release()
-			fsys.SetFault(func(op vfs.Op) error {
+			fsys.SetFault(func(op memfs.Op) error {
 				if op.Kind.Changes() {
 					t.Errorf("an offline directory is closed with %v %s", op.Kind, op.Name)
 				}
@@ -139,7 +140,7 @@ func TestWriteFaults(t *testing.T) {
 // read after an unclean shutdown. Reading that batch should fail with an error that names it. The
 // batches before and after it should still be served.
 func TestBitFlipBelowRecoveryPoint(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	config := DefaultConfig()
 	config.SegmentBytes = 2000
 	d, l := faultLog(t, fsys, config)
@@ -236,7 +237,7 @@ func TestRollRules(t *testing.T) {
 		}
 		return a
 	}
-	d := newDir(t, vfs.NewMem())
+	d := newDir(t, memfs.New())
 	n := int32(0)
 	fresh := func(change func(c *Config)) *Log {
 		c := DefaultConfig()
@@ -288,7 +289,7 @@ func TestRollRules(t *testing.T) {
 // TestFollowerRefusals verifies that a follower accepts whatever its leader has, including gaps,
 // but no offset it already has.
 func TestFollowerRefusals(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, l := faultLog(t, memfs.New(), DefaultConfig())
 	batch := func(offsets ...kafka.Offset) error {
 		var raw []byte
 		for _, o := range offsets {
@@ -356,7 +357,7 @@ func TestEndOffsetForEpoch(t *testing.T) {
 // TestRefusals tests calls that should fail, such as reads of out-of-range offsets and appends to a
 // closed log.
 func TestRefusals(t *testing.T) {
-	d, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	d, l := faultLog(t, memfs.New(), DefaultConfig())
 	for range 3 {
 		if _, err := plain(l, 10); err != nil {
 			t.Fatal(err)
@@ -410,7 +411,7 @@ func TestRefusals(t *testing.T) {
 // detector.
 func TestConcurrency(t *testing.T) {
 	t.Parallel()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes, c.IndexIntervalBytes, c.RetentionBytes, c.FileDeleteDelay = 20_000, 500, 60_000, 0
 	d, l := faultLog(t, fsys, c)

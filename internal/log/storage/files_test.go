@@ -8,13 +8,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestNoDescriptors simulates a process that has run out of file descriptors because of too many
 // connections. The log should close idle files and continue to work: appends, reads, rolls, syncs,
 // checkpoints, removals and a clean shutdown. No directory should go offline.
 func TestNoDescriptors(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("d"); err != nil {
 		t.Fatal(err)
 	}
@@ -25,8 +26,8 @@ func TestNoDescriptors(t *testing.T) {
 	}
 	refused := 0
 	most := 20
-	fsys.SetFault(func(op vfs.Op) error {
-		if (op.Kind == vfs.OpOpen || op.Kind == vfs.OpCreate || op.Kind == vfs.OpSyncDir) && files.Open() >= most {
+	fsys.SetFault(func(op memfs.Op) error {
+		if (op.Kind == memfs.OpOpen || op.Kind == memfs.OpCreate || op.Kind == memfs.OpSyncDir) && files.Open() >= most {
 			refused++
 			return fmt.Errorf("open %s: %w", op.Name, vfs.ErrNoDescriptors)
 		}
@@ -86,8 +87,8 @@ func TestWaitForDescriptors(t *testing.T) {
 		w := newCleanWorld(t, seed)
 		free, waits := false, 0
 		w.wait = func(error) bool { free, waits = true, waits+1; return true }
-		w.fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind != vfs.OpOpen && op.Kind != vfs.OpCreate && op.Kind != vfs.OpSyncDir && op.Kind != vfs.OpList {
+		w.fsys.SetFault(func(op memfs.Op) error {
+			if op.Kind != memfs.OpOpen && op.Kind != memfs.OpCreate && op.Kind != memfs.OpSyncDir && op.Kind != memfs.OpList {
 				return nil
 			}
 			if !free {

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // copyingLog has the first six of ten records from broker 2, in three synced segments.
-func copyingLog(t *testing.T, fsys *vfs.Mem) (*Dir, *Log) {
+func copyingLog(t *testing.T, fsys *memfs.FS) (*Dir, *Log) {
 	t.Helper()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	must(t, l.BeginFirstCopy(2, 10))
@@ -42,10 +42,10 @@ func isEarlierCopy(name string) bool { return strings.Contains(name, EarlierCopy
 // Wherever the process ends, each record is aside once the next one has begun the copy again.
 func TestFirstCopyKeepsRecordsInCrash(t *testing.T) {
 	for calls, ended := 0, true; ended; calls++ {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := copyingLog(t, fsys)
 		want, left := l.Size(), calls
-		fsys.SetFault(func(vfs.Op) error {
+		fsys.SetFault(func(memfs.Op) error {
 			left--
 			if left < 0 {
 				return syscall.EIO
@@ -65,7 +65,7 @@ func TestFirstCopyKeepsRecordsInCrash(t *testing.T) {
 }
 
 func TestEarlierCopyGoesWithoutMark(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := copyingLog(t, fsys)
 	must(t, l.BeginFirstCopyAgain(0, time.UnixMilli(0)))
 	marks, _ := filesOf(t, l, IsFirstCopyMark)
@@ -83,7 +83,7 @@ func TestEarlierCopyGoesWithoutMark(t *testing.T) {
 
 // A power failure can bring back the mark that a later one has replaced.
 func TestSeveralFirstCopyMarks(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := copyingLog(t, fsys)
 	must(t, errors.Join(l.ensureFile(l.path+"/"+firstCopy{3, 12}.name()), d.Abandon()))
 	_, l, err := startLogs(fsys, DefaultConfig())

@@ -10,10 +10,11 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // writtenLogs returns five logs, each with one synced record and one that isn't.
-func writtenLogs(t *testing.T, fsys *vfs.Mem) (d *Dir, logs []*Log) {
+func writtenLogs(t *testing.T, fsys *memfs.FS) (d *Dir, logs []*Log) {
 	t.Helper()
 	d = newDir(t, fsys)
 	c := DefaultConfig()
@@ -57,7 +58,7 @@ func (o overtaken) SyncAll() error {
 
 // One sync covers the records that were there before it, unless the log has changed otherwise.
 func TestFlushTogether(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, logs := writtenLogs(t, fsys)
 	write(t, logs[1], 1, 900) // rolls
 	d.syncer.fs = overtaken{d.syncer.fs, func() {
@@ -77,11 +78,11 @@ func TestFlushTogether(t *testing.T) {
 
 // A sync that has begun before a write doesn't cover it.
 func TestFlushTogetherAgain(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, logs := writtenLogs(t, fsys)
-	var ops []vfs.OpKind
-	fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpSyncAll || o.Kind == vfs.OpSync {
+	var ops []memfs.OpKind
+	fsys.SetFault(func(o memfs.Op) error {
+		if o.Kind == memfs.OpSyncAll || o.Kind == memfs.OpSync {
 			ops = append(ops, o.Kind)
 		}
 		return nil
@@ -90,18 +91,18 @@ func TestFlushTogetherAgain(t *testing.T) {
 	write(t, logs[4], 1, 10)
 	d.Syncer().FlushTogether(logs)
 	// The sync of a file flushes the disk's cache.
-	if want := []vfs.OpKind{vfs.OpSyncAll, vfs.OpSync, vfs.OpSyncAll, vfs.OpSync}; !slices.Equal(ops, want) {
+	if want := []memfs.OpKind{memfs.OpSyncAll, memfs.OpSync, memfs.OpSyncAll, memfs.OpSync}; !slices.Equal(ops, want) {
 		t.Errorf("syncs: %v, want %v", ops, want)
 	}
 }
 
 // The kernel reports an error to only one sync of a file, so the log must remember it.
 func TestFlushTogetherCacheError(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, logs := writtenLogs(t, fsys)
 	failed := false
-	fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpSync && !failed {
+	fsys.SetFault(func(o memfs.Op) error {
+		if o.Kind == memfs.OpSync && !failed {
 			failed = true
 			return syscall.EIO
 		}
@@ -115,7 +116,7 @@ func TestFlushTogetherCacheError(t *testing.T) {
 
 // A new leader epoch must be in its file before its records count as synced.
 func TestFlushTogetherNewEpoch(t *testing.T) {
-	d, logs := writtenLogs(t, vfs.NewMem())
+	d, logs := writtenLogs(t, memfs.New())
 	if err := logs[1].AssignEpoch(9, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -137,11 +138,11 @@ func TestFlushTogetherNewEpoch(t *testing.T) {
 
 // The kernel reports a failed write to only one sync of the file system. No later one counts.
 func TestFlushTogetherAfterError(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, logs := writtenLogs(t, fsys)
 	d.o.SyncAllFrom = 1
-	fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpSyncAll {
+	fsys.SetFault(func(o memfs.Op) error {
+		if o.Kind == memfs.OpSyncAll {
 			return syscall.EIO
 		}
 		return nil
@@ -157,7 +158,7 @@ func TestFlushTogetherAfterError(t *testing.T) {
 
 // The background work visits only the logs that may need it, and misses none of those.
 func TestChores(t *testing.T) {
-	d, logs := writtenLogs(t, vfs.NewMem())
+	d, logs := writtenLogs(t, memfs.New())
 	now := time.UnixMilli(0).Add(time.Hour)
 	f := func(want ...*Log) {
 		t.Helper()
@@ -185,7 +186,7 @@ func TestChores(t *testing.T) {
 
 // The checkpoint of the high watermarks visits no log while none has moved.
 func TestIdleCheckpoint(t *testing.T) {
-	d, logs := writtenLogs(t, vfs.NewMem())
+	d, logs := writtenLogs(t, memfs.New())
 	visits := 0
 	file := &d.checkpoints.files[highWatermarks]
 	file.offset = func(l *Log) (kafka.Offset, bool) { visits++; return l.HighWatermark(), true }
@@ -204,7 +205,7 @@ func TestIdleCheckpoint(t *testing.T) {
 }
 
 func TestFlushTogetherAfterFailedWriteback(t *testing.T) {
-	d, logs := writtenLogs(t, vfs.NewMem())
+	d, logs := writtenLogs(t, memfs.New())
 	w := &d.PendingWork().Writeback
 	w.Enable(1, func() {})
 	w.Appended(logs[4].view.Load().active().File, 0, 1<<20)

@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // FuzzRecovery uses arbitrary bytes as the end of a segment and as its indexes. Recovery should
@@ -23,7 +23,7 @@ func FuzzRecovery(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x00\x00\x00\x00\x04\x7f\xff\xff\xff\x00\x00\x00\x00\x02"), []byte("x"), []byte("y"))
 	f.Fuzz(func(t *testing.T, tail, index, timeIndex []byte) {
 		for _, clean := range []bool{false, true} {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			if err := fsys.MkdirAll("d/t-0"); err != nil {
 				t.Fatal(err)
 			}

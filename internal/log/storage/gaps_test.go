@@ -16,11 +16,11 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // segmented writes a log with multiple segments and returns their base offsets.
-func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offset) {
+func segmented(t *testing.T, fsys *memfs.FS, c Config) (*Dir, *Log, []kafka.Offset) {
 	t.Helper()
 	d, l := faultLog(t, fsys, c)
 	write(t, l, 40, 100)
@@ -34,11 +34,11 @@ func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offse
 	return d, l, bases
 }
 
-func removeList(fsys *vfs.Mem) error { return fsys.RemoveAll("d/f-0/" + logfile.SegmentListFile) }
+func removeList(fsys *memfs.FS) error { return fsys.RemoveAll("d/f-0/" + logfile.SegmentListFile) }
 
 // opensDamaged verifies that the log opens with damage at one offset, and takes no appends if that
 // hides its producers.
-func opensDamaged(t *testing.T, fsys *vfs.Mem, c Config, offset kafka.Offset, awaits bool) (*Dir, *Log) {
+func opensDamaged(t *testing.T, fsys *memfs.FS, c Config, offset kafka.Offset, awaits bool) (*Dir, *Log) {
 	t.Helper()
 	d, l, _ := reopen(t, fsys, c)
 	if ds := l.Damage(); len(ds) != 1 || ds[0].First != offset || ds[0].End != offset+1 || l.Health().AwaitsRepair() != awaits {
@@ -48,7 +48,7 @@ func opensDamaged(t *testing.T, fsys *vfs.Mem, c Config, offset kafka.Offset, aw
 }
 
 // removeSegment removes all files of a segment, from a log without a list of segments.
-func removeSegment(t *testing.T, fsys *vfs.Mem, base kafka.Offset) {
+func removeSegment(t *testing.T, fsys *memfs.FS, base kafka.Offset) {
 	t.Helper()
 	must(t, removeList(fsys))
 	for _, suffix := range append(segment.Suffixes[:len(segment.Suffixes):len(segment.Suffixes)], logfile.SnapshotSuffix) {
@@ -75,7 +75,7 @@ func TestGap(t *testing.T) {
 		{"garbage for an index", true, func([]byte) []byte { return bytes.Repeat([]byte{7}, 16) }},
 		{"a torn index", true, func([]byte) []byte { return []byte{0, 0, 0} }},
 	} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l, bases := segmented(t, fsys, c)
 		if got, err := l.Health().Adopt(); err != nil || len(got) > 0 {
 			t.Fatalf("%s: gaps of a whole log: %v, %v", how.name, got, err)
@@ -137,7 +137,7 @@ func TestGap(t *testing.T) {
 // index made from the remaining batches would abort the committed record, and show 9's as committed
 // once the segment is back.
 func TestGapKeepsTransactionIndexes(t *testing.T) {
-	fsys, now := vfs.NewMem(), time.UnixMilli(1000)
+	fsys, now := memfs.New(), time.UnixMilli(1000)
 	d, l := faultLog(t, fsys, DefaultConfig())
 	data := func(id kafka.ProducerID, sequence int32) {
 		o := recordtest.Sequenced(id, sequence)
@@ -180,7 +180,7 @@ func TestGapKeepsTransactionIndexes(t *testing.T) {
 // An only replica keeps the segments after an unsynced gap, unless a marker may be missing.
 func TestGapInOnlyReplica(t *testing.T) {
 	for transactional, want := range map[bool]kafka.Offset{false: 3, true: 1} {
-		fsys, c := vfs.NewMem(), DefaultConfig()
+		fsys, c := memfs.New(), DefaultConfig()
 		c.OnlyReplica, c.SegmentBytes = true, 100
 		d, l := faultLog(t, fsys, c)
 		for sequence := range int32(3) {
@@ -202,7 +202,7 @@ func TestOnlyReplicaDoesNotEndWithGap(t *testing.T) {
 		"preallocated": func([]byte) []byte { return make([]byte, 4096) },
 		"torn":         func(b []byte) []byte { return b[:len(b)-1] },
 	} {
-		fsys, c := vfs.NewMem(), DefaultConfig()
+		fsys, c := memfs.New(), DefaultConfig()
 		c.OnlyReplica, c.SegmentBytes = true, 100
 		d, l := faultLog(t, fsys, c)
 		for sequence := range int32(3) {
@@ -218,7 +218,7 @@ func TestOnlyReplicaDoesNotEndWithGap(t *testing.T) {
 }
 
 // logFiles returns the names of all .log files, including those that were set aside or deleted.
-func logFiles(t *testing.T, fsys *vfs.Mem) []string {
+func logFiles(t *testing.T, fsys *memfs.FS) []string {
 	t.Helper()
 	var out []string
 	for name := range contents(t, fsys, "d/f-0") {
@@ -236,7 +236,7 @@ func logFiles(t *testing.T, fsys *vfs.Mem) []string {
 func TestGapAbove(t *testing.T) {
 	c := DefaultConfig()
 	c.SegmentBytes = 1000
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, _, bases := segmented(t, fsys, c)
 	for round := 1; round <= 2; round++ {
 		if err := d.Abandon(); err != nil {
@@ -295,7 +295,7 @@ func TestCopiedGapAtRoll(t *testing.T) {
 	for _, gap := range []kafka.Offset{1, 50, 1 << 32} {
 		c := DefaultConfig()
 		c.Compact, c.SegmentBytes = true, 100
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, c)
 		copyEpoch(t, l, 0, 1)
 		copyAt(t, l, 1+gap, 0, 1)

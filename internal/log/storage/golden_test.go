@@ -28,6 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // goldenNow is shortly after the fixtures were created, when nothing had expired yet.
@@ -66,9 +67,9 @@ func archiveFiles(t testing.TB, name string) map[string][]byte {
 }
 
 // unpack copies the files of an archive into an in-memory file system.
-func unpack(t testing.TB, name string) *vfs.Mem {
+func unpack(t testing.TB, name string) *memfs.FS {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	for name, b := range archiveFiles(t, name) {
 		if err := m.MkdirAll(path.Dir(name)); err != nil {
 			t.Fatal(err)
@@ -429,7 +430,7 @@ func isSegment(l *Log, base kafka.Offset) bool {
 
 // compareEpochs verifies that all epochs in the archive still exist. Epochs that start at the log
 // end offset may be missing because Kafka also drops them when it opens a log.
-func compareEpochs(t *testing.T, dir string, l *Log, archive *vfs.Mem) {
+func compareEpochs(t *testing.T, dir string, l *Log, archive *memfs.FS) {
 	t.Helper()
 	b, err := archive.ReadFile(dir+logfile.EpochsFile, 1<<20)
 	if err != nil {
@@ -514,7 +515,7 @@ func checkEpochs(t *testing.T, name string, logs map[string]*Log) {
 	}
 }
 
-func checkAfter(t *testing.T, m *vfs.Mem, want map[string]string, logs map[string]*Log) {
+func checkAfter(t *testing.T, m *memfs.FS, want map[string]string, logs map[string]*Log) {
 	t.Helper()
 	compared := 0
 	for file, w := range want {

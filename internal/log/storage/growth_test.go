@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // linear fails if four times the work allocates more than eight times the memory. The tests that
@@ -28,7 +28,7 @@ func linear(t *testing.T, n int, work func(n int)) {
 
 func TestManyAborts(t *testing.T) {
 	linear(t, 1000, func(n int) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		for i := range n {
 			o := recordtest.Sequenced(9, int32(i))
@@ -57,7 +57,7 @@ func TestManyEpochs(t *testing.T) {
 // Without a recovery point, each segment is recovered. That must not read the ones before it again.
 func TestRecoveryOfManySegments(t *testing.T) {
 	calls := func(records int) int64 {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, deletionConfig())
 		numbered(t, l, records)
 		must(t, d.Abandon())

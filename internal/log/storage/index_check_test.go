@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestWrongIndexEntry flips each bit of an entry in both indexes, of a sealed segment and of the
@@ -38,7 +38,7 @@ func TestWrongIndexEntry(t *testing.T) {
 	}
 	f := func(base kafka.Offset, suffix string, width int) {
 		for bit := range 8 * width {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, c)
 			for o := range kafka.Offset(2 * batches) {
 				if o == batches {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // afterFailedSync returns a log whose process has restarted without a reboot. Before, the syncs of
@@ -25,7 +26,7 @@ func afterFailedSync(t *testing.T, seed uint64, synced, lost int) *world {
 		must(t, w.append())
 	}
 	must(t, w.log.view.Load().active().WriteIndexes())
-	w.fsys.SetFault(vfs.FailNth(1, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncAll }))
+	w.fsys.SetFault(memfs.FailNth(1, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpSyncAll }))
 	if err := w.dir.syncer.fs.SyncAll(); err == nil {
 		t.Fatal("the sync has not failed")
 	}
@@ -65,8 +66,8 @@ func TestFailedSyncIsWrittenAgain(t *testing.T) {
 func TestWriteAgainKeepsPages(t *testing.T) {
 	w := afterFailedSync(t, 1, 30, 20)
 	first := w.log.view.Load().segments[0].File.Path()
-	w.fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpSync || op.Kind == vfs.OpWrite && op.Name == first {
+	w.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpSync || op.Kind == memfs.OpWrite && op.Name == first {
 			t.Errorf("%v of %s", op.Kind, op.Name)
 		}
 		return nil
@@ -112,8 +113,8 @@ func TestWriteAgainFindsLostPage(t *testing.T) {
 // TestWriteAgainWithoutSpace has a file system that needs space for an overwrite.
 func TestWriteAgainWithoutSpace(t *testing.T) {
 	w := afterFailedSync(t, 1, 3, 2)
-	w.fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpWrite {
+	w.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpWrite {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestLeave tests a process that registers and exits before it opens the logs. The logs should
 // remain clean, and the controller should be able to see that.
 func TestLeave(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := newDir(t, fsys).Close(5); err != nil {
 		t.Fatal(err)
 	}

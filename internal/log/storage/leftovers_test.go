@@ -10,14 +10,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestLogBelowItsStart loses the newest segments. All records in the remaining segments had already
 // been deleted by DeleteRecords. These segments should be removed and the log should begin at its
 // start offset, or else deleted records would reappear.
 func TestLogBelowItsStart(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes = 1000
 	d, l := faultLog(t, fsys, c)
@@ -45,7 +45,7 @@ func TestLogBelowItsStart(t *testing.T) {
 
 // TestOrphanedIndex verifies that indexes are removed only if they have no segment.
 func TestOrphanedIndex(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 3, 200)
 	if err := d.Close(1); err != nil {
@@ -74,7 +74,7 @@ func TestOrphanedIndex(t *testing.T) {
 // segments are intact. The log should end before the damaged batch. The later segments may contain
 // the only copy of their records, so they must be kept next to the log.
 func TestDamagedBeforeOthers(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes = 1000
 	d, l := faultLog(t, fsys, c)

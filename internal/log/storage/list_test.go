@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/mutant"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // listOrder cuts the power after every disk call of a clean, of retention, and of two truncations
@@ -50,7 +50,7 @@ func listOrder(t *testing.T, seed uint64) error {
 		"restart":    func(l *Log) error { return errors.Join(l.TruncateFullyAndStartAt(0, 0, now), grow(l, 40)) },
 	} {
 		for calls, more := 0, true; more; calls++ {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			_, l := faultLog(t, fsys, c)
 			must(t, grow(l, 10), l.Flush(9), fsys.SyncDir("."))
 			fsys.FailPowerAfter(calls)
@@ -72,7 +72,7 @@ func TestListOrder(t *testing.T) {
 
 // unlistedLoss empties a compacted segment that was partly synced, but closed just before a kill.
 func unlistedLoss(t *testing.T, seed uint64) error {
-	c, fsys := deletionConfig(), vfs.NewMem()
+	c, fsys := deletionConfig(), memfs.New()
 	d, l := faultLog(t, fsys, c)
 	numbered(t, l, 5+int(seed%2))
 	must(t, l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints())
@@ -92,7 +92,7 @@ func TestUnlistedLoss(t *testing.T) {
 
 // firstRollLoss removes the first segment of a log that was killed before its first sync.
 func firstRollLoss(t *testing.T) error {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, deletionConfig())
 	d.Loaded()
 	numbered(t, l, 5)

@@ -15,11 +15,11 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // lose replaces a file by what is left of it. nil removes it.
-func lose(t *testing.T, fsys *vfs.Mem, name string, left func(derivedFile, []byte) []byte) {
+func lose(t *testing.T, fsys *memfs.FS, name string, left func(derivedFile, []byte) []byte) {
 	b, err := fsys.ReadFile(name, 1<<20)
 	must(t, err, fsys.Remove(name))
 	b = left(derivedFile{entry: 1}, b)
@@ -33,7 +33,7 @@ func lose(t *testing.T, fsys *vfs.Mem, name string, left func(derivedFile, []byt
 func TestGapOfEarlierCompaction(t *testing.T) {
 	for _, files := range [][]string{{logfile.RecoveryPointsFile}, {logfile.CleanerOffsetsFile}, {logfile.RecoveryPointsFile, logfile.CleanerOffsetsFile}} {
 		for _, loss := range losses {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, compactedConfig())
 			for i, key := range strings.Split("abxcdxefxghxi", "") {
 				r := record.NewBuilder(recordtest.Plain())
@@ -76,7 +76,7 @@ func TestTruncatedBytesAreKept(t *testing.T) {
 		name, end := "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), base+kafka.Offset(batch)
 		var tail []byte
 		t.Run(what, deletion{
-			prepare: func(t *testing.T, fsys *vfs.Mem) {
+			prepare: func(t *testing.T, fsys *memfs.FS) {
 				d, l := faultLog(t, fsys, c)
 				numbered(t, l, 9)
 				must(t, l.Flush(9), d.Abandon(), removeList(fsys), fsys.RemoveAll("d/"+logfile.RecoveryPointsFile))
@@ -87,7 +87,7 @@ func TestTruncatedBytesAreKept(t *testing.T) {
 				})
 			},
 			act: start(c),
-			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(c, 0, end)(t, fsys, true)
 				if got := contents(t, fsys, "d/f-0")[logfile.SegmentName(end, logfile.LogSuffix)+logfile.AsideSuffix]; bytes.Equal(got, tail) != kept {
 					t.Errorf("%d of %d bytes are kept", len(got), len(tail))
@@ -108,7 +108,7 @@ func TestEmptySnapshotsDontHideAbortedRecords(t *testing.T) {
 	for _, lost := range []string{logfile.TxnIndexSuffix, "index"} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprint(lost, clean), func(t *testing.T) {
-				fsys, c := vfs.NewMem(), deletionConfig()
+				fsys, c := memfs.New(), deletionConfig()
 				d, l := faultLog(t, fsys, c)
 				data := func(id kafka.ProducerID, sequence int32) {
 					o := recordtest.Sequenced(id, sequence)

@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/effort"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var modelPartition = kafka.TopicPartition{Topic: "m", Partition: 3}
@@ -31,7 +31,7 @@ var modelPartition = kafka.TopicPartition{Topic: "m", Partition: 3}
 type world struct {
 	t      testing.TB
 	rng    *rand.Rand
-	fsys   *vfs.Mem
+	fsys   *memfs.FS
 	config Config
 	now    time.Time
 	dir    *Dir
@@ -74,7 +74,7 @@ func smallSegments() Config {
 }
 
 func newWorld(t testing.TB, seed uint64, config Config) *world {
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), fsys: vfs.NewMem(), config: config, now: time.UnixMilli(1_700_000_000_000)}
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), fsys: memfs.New(), config: config, now: time.UnixMilli(1_700_000_000_000)}
 	// There is only one log, so closing it uses a single sync of the whole disk with 1, but not
 	// with 2.
 	w.syncAllFrom = 1 + int(seed%2)
@@ -573,7 +573,7 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 					run.durable = run.end()
 				}
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+			if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, cut after %d: %v", seed, cut, err)
 			}
 			for outcome := range few(4, 1) {
@@ -663,7 +663,7 @@ func lives(t *testing.T, seed uint64, c Config) {
 		for i := 0; err == nil && i < 60; i++ {
 			err = w.step()
 		}
-		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+		if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 			t.Fatalf("seed %d, life %d: %v", seed, life, err)
 		}
 		w.crash()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestDiskErrorsTakeTheDirectoryOffline fails each kind of operation in turn. As in Kafka, a disk
@@ -71,44 +72,44 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		do      func(d *Dir, l *Log) error
-		kind    vfs.OpKind
+		kind    memfs.OpKind
 		file    string // a part of the file's name
 		err     error
 		offline bool
 	}{
-		{"append", appendOne, vfs.OpWrite, ".log", syscall.EIO, true},
-		{"append, read-only", appendOne, vfs.OpWrite, ".log", syscall.EROFS, true},
-		{"roll", roll, vfs.OpCreate, ".log", syscall.EIO, true},
-		{"flush", flush, vfs.OpSync, ".log", syscall.EIO, true},
-		{"roll, index", roll, vfs.OpCreate, ".index", syscall.EIO, true},
-		{"open to read", read, vfs.OpOpen, ".log", syscall.EIO, true},
-		{"open to read, no permission", read, vfs.OpOpen, ".log", syscall.EACCES, true},
-		{"read", read, vfs.OpRead, ".log", syscall.EIO, true},
-		{"read an index", read, vfs.OpOpen, ".index", syscall.EIO, true},
-		{"offset by time", byTime, vfs.OpRead, ".log", syscall.EIO, true},
-		{"offset by time, index", byTime, vfs.OpOpen, ".timeindex", syscall.EIO, true},
-		{"newest timestamp", newest, vfs.OpOpen, ".timeindex", syscall.EIO, true},
-		{"retention reads", retain, vfs.OpOpen, ".timeindex", syscall.EIO, true},
-		{"retention renames", retain, vfs.OpRename, ".log", syscall.EIO, true},
-		{"retention syncs names", retain, vfs.OpSyncDir, "", syscall.EIO, true},
-		{"removal", retain, vfs.OpRemove, ".deleted", syscall.EIO, true},
-		{"truncation", truncate, vfs.OpTruncate, ".log", syscall.EIO, true},
-		{"compaction reads", clean, vfs.OpRead, ".log", syscall.EIO, true},
-		{"compaction writes", clean, vfs.OpSync, ".cleaned", syscall.EIO, true},
-		{"compaction swaps", clean, vfs.OpRename, ".cleaned", syscall.EIO, true},
-		{"checkpoint", recoveryPoints, vfs.OpCreate, "recovery-point", syscall.EIO, true},
-		{"checkpoint's sync", highWatermarks, vfs.OpSync, "replication-offset", syscall.EIO, true},
-		{"checkpoint's rename", highWatermarks, vfs.OpRename, "replication-offset", syscall.EIO, true},
+		{"append", appendOne, memfs.OpWrite, ".log", syscall.EIO, true},
+		{"append, read-only", appendOne, memfs.OpWrite, ".log", syscall.EROFS, true},
+		{"roll", roll, memfs.OpCreate, ".log", syscall.EIO, true},
+		{"flush", flush, memfs.OpSync, ".log", syscall.EIO, true},
+		{"roll, index", roll, memfs.OpCreate, ".index", syscall.EIO, true},
+		{"open to read", read, memfs.OpOpen, ".log", syscall.EIO, true},
+		{"open to read, no permission", read, memfs.OpOpen, ".log", syscall.EACCES, true},
+		{"read", read, memfs.OpRead, ".log", syscall.EIO, true},
+		{"read an index", read, memfs.OpOpen, ".index", syscall.EIO, true},
+		{"offset by time", byTime, memfs.OpRead, ".log", syscall.EIO, true},
+		{"offset by time, index", byTime, memfs.OpOpen, ".timeindex", syscall.EIO, true},
+		{"newest timestamp", newest, memfs.OpOpen, ".timeindex", syscall.EIO, true},
+		{"retention reads", retain, memfs.OpOpen, ".timeindex", syscall.EIO, true},
+		{"retention renames", retain, memfs.OpRename, ".log", syscall.EIO, true},
+		{"retention syncs names", retain, memfs.OpSyncDir, "", syscall.EIO, true},
+		{"removal", retain, memfs.OpRemove, ".deleted", syscall.EIO, true},
+		{"truncation", truncate, memfs.OpTruncate, ".log", syscall.EIO, true},
+		{"compaction reads", clean, memfs.OpRead, ".log", syscall.EIO, true},
+		{"compaction writes", clean, memfs.OpSync, ".cleaned", syscall.EIO, true},
+		{"compaction swaps", clean, memfs.OpRename, ".cleaned", syscall.EIO, true},
+		{"checkpoint", recoveryPoints, memfs.OpCreate, "recovery-point", syscall.EIO, true},
+		{"checkpoint's sync", highWatermarks, memfs.OpSync, "replication-offset", syscall.EIO, true},
+		{"checkpoint's rename", highWatermarks, memfs.OpRename, "replication-offset", syscall.EIO, true},
 
-		{"no descriptor to read", read, vfs.OpOpen, ".log", vfs.ErrNoDescriptors, false},
-		{"no descriptor for an index", byTime, vfs.OpOpen, ".timeindex", vfs.ErrNoDescriptors, false},
-		{"no descriptor for retention", retain, vfs.OpOpen, ".timeindex", vfs.ErrNoDescriptors, false},
-		{"no descriptor for compaction", clean, vfs.OpOpen, ".log", vfs.ErrNoDescriptors, false},
-		{"a log that is gone", read, vfs.OpOpen, ".log", gone, false},
-		{"a log that is too short", byTime, vfs.OpRead, ".log", io.ErrUnexpectedEOF, false},
-		{"compaction of a log that is too short", clean, vfs.OpRead, ".log", io.ErrUnexpectedEOF, false},
+		{"no descriptor to read", read, memfs.OpOpen, ".log", vfs.ErrNoDescriptors, false},
+		{"no descriptor for an index", byTime, memfs.OpOpen, ".timeindex", vfs.ErrNoDescriptors, false},
+		{"no descriptor for retention", retain, memfs.OpOpen, ".timeindex", vfs.ErrNoDescriptors, false},
+		{"no descriptor for compaction", clean, memfs.OpOpen, ".log", vfs.ErrNoDescriptors, false},
+		{"a log that is gone", read, memfs.OpOpen, ".log", gone, false},
+		{"a log that is too short", byTime, memfs.OpRead, ".log", io.ErrUnexpectedEOF, false},
+		{"compaction of a log that is too short", clean, memfs.OpRead, ".log", io.ErrUnexpectedEOF, false},
 	} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		config := DefaultConfig()
 		config.SegmentBytes, config.IndexIntervalBytes = 1200, 100
 		config.RetentionTime, config.FileDeleteDelay = time.Second, 0
@@ -130,7 +131,7 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 			t.Fatal(err)
 		}
 		hit := false
-		fsys.SetFault(func(op vfs.Op) error {
+		fsys.SetFault(func(op memfs.Op) error {
 			if op.Kind != c.kind || !strings.Contains(op.Name, c.file) {
 				return nil
 			}
@@ -158,7 +159,7 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 // TestSegmentVanishesAtOpening tests a segment that is listed but can't be opened, such as a
 // dangling symbolic link. This should affect only the partition and not the whole directory.
 func TestSegmentVanishesAtOpening(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	if _, err := plain(l, 300); err != nil {
 		t.Fatal(err)
@@ -171,8 +172,8 @@ func TestSegmentVanishesAtOpening(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpStat && strings.HasSuffix(op.Name, ".log") {
+	fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpStat && strings.HasSuffix(op.Name, ".log") {
 			return &fs.PathError{Op: "stat", Path: op.Name, Err: syscall.ENOENT}
 		}
 		return nil

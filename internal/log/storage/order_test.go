@@ -16,11 +16,12 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // calls runs f and returns its disk calls of the given kinds, as "kind name" without directories.
-func calls(fsys *vfs.Mem, f func(), kinds ...vfs.OpKind) (out []string) {
-	fsys.SetFault(func(op vfs.Op) error {
+func calls(fsys *memfs.FS, f func(), kinds ...memfs.OpKind) (out []string) {
+	fsys.SetFault(func(op memfs.Op) error {
 		if slices.Contains(kinds, op.Kind) {
 			out = append(out, op.Kind.String()+" "+path.Base(op.Name))
 		}
@@ -35,7 +36,7 @@ func calls(fsys *vfs.Mem, f func(), kinds ...vfs.OpKind) (out []string) {
 // Without it, the next start removes the segment's other files. Each segment should be gone before
 // the next one is touched.
 func TestDeletionOrder(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes, c.RetentionBytes = 1500, 0
 	_, l := faultLog(t, fsys, c)
@@ -57,7 +58,7 @@ func TestDeletionOrder(t *testing.T) {
 	}
 	want = append(want, "syncdir f-0")
 	var err error
-	got := calls(fsys, func() { _, err = l.DeleteOldSegments(time.UnixMilli(1 << 40)) }, vfs.OpRename, vfs.OpSyncDir)
+	got := calls(fsys, func() { _, err = l.DeleteOldSegments(time.UnixMilli(1 << 40)) }, memfs.OpRename, memfs.OpSyncDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func TestDeletionOrder(t *testing.T) {
 // TestSwapOrder verifies the steps in which a cleaned segment replaces others. They are described
 // in rewrite.go.
 func TestSwapOrder(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, l := keyed(t, fsys, 6)
 	l.cleaned.Store(0)
 	var old []string
@@ -78,7 +79,7 @@ func TestSwapOrder(t *testing.T) {
 		old = append(old, logfile.SegmentName(s.Base, ""))
 	}
 	var err error
-	got := calls(fsys, func() { _, err = clean(t, l, cleanNow, nil) }, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir, vfs.OpSetModTime)
+	got := calls(fsys, func() { _, err = clean(t, l, cleanNow, nil) }, memfs.OpSync, memfs.OpRename, memfs.OpSyncDir, memfs.OpSetModTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +171,7 @@ func (h *hooked) SyncDir(dir string) error {
 // TestFlushMeanwhile appends records while a Flush waits for the disk. The recovery point should
 // not advance past these records.
 func TestFlushMeanwhile(t *testing.T) {
-	fsys := &hooked{FS: vfs.NewMem()}
+	fsys := &hooked{FS: memfs.New()}
 	d := newDir(t, fsys)
 	l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
 	if err != nil {
@@ -187,7 +188,7 @@ func TestFlushMeanwhile(t *testing.T) {
 // a power failure could restore the removed entries after the new ones, and below the recovery
 // point.
 func TestShortenedIndexIsSynced(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.IndexIntervalBytes = 0
 	_, l := faultLog(t, fsys, c)
@@ -201,7 +202,7 @@ func TestShortenedIndexIsSynced(t *testing.T) {
 	write(t, l, 5, 100)
 	flush := func() []string {
 		var err error
-		got := calls(fsys, func() { err = l.Flush(l.EndOffset()) }, vfs.OpSync)
+		got := calls(fsys, func() { err = l.Flush(l.EndOffset()) }, memfs.OpSync)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -224,7 +225,7 @@ func TestShortenedIndexIsSynced(t *testing.T) {
 func TestTruncationRemembersBatches(t *testing.T) {
 	c := DefaultConfig()
 	c.IndexIntervalBytes = 400 // an entry for every second batch so that reading begins before the snapshot
-	_, l := faultLog(t, vfs.NewMem(), c)
+	_, l := faultLog(t, memfs.New(), c)
 	for _, n := range []int{9, 4} {
 		sequenced(t, l, n)
 		l.mu.Lock()
@@ -251,16 +252,16 @@ func TestTruncationRemembersBatches(t *testing.T) {
 func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
 	now := time.UnixMilli(1000)
 	for n, done := int64(0), false; !done; n++ {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		sequenced(t, l, 9)
 		if err := errors.Join(l.Flush(9), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		last := fsys.Ops() + n
-		fsys.SetFault(func(op vfs.Op) error {
+		fsys.SetFault(func(op memfs.Op) error {
 			if op.N > last {
-				return vfs.ErrPowerFailure
+				return memfs.ErrPowerFailure
 			}
 			return nil
 		})
@@ -278,7 +279,7 @@ func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
 // log end offset that recovery doesn't look for batches of producers there. Recovery should still
 // reject the damaged marker.
 func TestBadMarkerFarBelow(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	sequenced(t, l, 1)
 	l.mu.Lock()
@@ -310,7 +311,7 @@ func TestRetentionAtTheBound(t *testing.T) {
 		t.Helper()
 		c := DefaultConfig()
 		c.SegmentBytes = 1000
-		_, l := faultLog(t, vfs.NewMem(), c)
+		_, l := faultLog(t, memfs.New(), c)
 		for len(l.view.Load().segments) < 3 {
 			write(t, l, 1, 300) // at 1000 ms
 		}
@@ -337,11 +338,11 @@ func TestRetireOrder(t *testing.T) {
 		"delete": func(d *Dir, l *Log) (string, error) { return d.Delete(l, [16]byte{1}) },
 		"stray":  func(d *Dir, l *Log) (string, error) { return d.MarkStray(l, [16]byte{1}) },
 	} {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		write(t, l, 3, 100)
 		var err error
-		got := calls(fsys, func() { _, err = retire(d, l) }, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir)
+		got := calls(fsys, func() { _, err = retire(d, l) }, memfs.OpSync, memfs.OpRename, memfs.OpSyncDir)
 		if err != nil {
 			t.Fatal(err)
 		}

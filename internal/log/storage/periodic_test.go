@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // syncPeriodically gives all written logs their periodic sync.
@@ -60,9 +61,9 @@ func produceAs(t *testing.T, l *Log, id kafka.ProducerID, batches int32) {
 
 func TestStartAfterAPeriodicSync(t *testing.T) {
 	const file = "d/f-0/" + logfile.ResumeFile
-	f := func(name string, quick bool, after func(*testing.T, *vfs.Mem, *Log)) {
+	f := func(name string, quick bool, after func(*testing.T, *memfs.FS, *Log)) {
 		t.Run(name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, DefaultConfig())
 			produceAs(t, l, 7, 10)
 			produceAs(t, l, 8, 2000)
@@ -84,24 +85,24 @@ func TestStartAfterAPeriodicSync(t *testing.T) {
 			}
 		})
 	}
-	f("idle since", true, func(*testing.T, *vfs.Mem, *Log) {})
-	f("written since", true, func(t *testing.T, _ *vfs.Mem, l *Log) { produceAs(t, l, 9, 10) })
-	f("flushed since", true, func(t *testing.T, _ *vfs.Mem, l *Log) {
+	f("idle since", true, func(*testing.T, *memfs.FS, *Log) {})
+	f("written since", true, func(t *testing.T, _ *memfs.FS, l *Log) { produceAs(t, l, 9, 10) })
+	f("flushed since", true, func(t *testing.T, _ *memfs.FS, l *Log) {
 		produceAs(t, l, 9, 20)
 		must(t, l.view.Load().active().WriteIndexes(), l.Flush(l.EndOffset()), l.dir.checkpoints.WriteRecoveryPoints())
 	})
-	f("truncated and synced since, with many producers", true, func(t *testing.T, _ *vfs.Mem, l *Log) {
+	f("truncated and synced since, with many producers", true, func(t *testing.T, _ *memfs.FS, l *Log) {
 		must(t, l.TruncateTo(l.EndOffset()-3, time.UnixMilli(0)))
 		for id := range kafka.ProducerID(30) {
 			appendBatch(t, l, recordtest.Batch(t, recordtest.Sequenced(100+id, 0), 1000, strings.Repeat("v", 100)), record.Client, 1000)
 		}
 		must(t, syncPeriodically(l.dir, time.UnixMilli(0)))
 	})
-	f("removed", false, func(t *testing.T, fsys *vfs.Mem, _ *Log) { must(t, fsys.Remove(file)) })
-	f("torn", false, func(t *testing.T, fsys *vfs.Mem, _ *Log) {
+	f("removed", false, func(t *testing.T, fsys *memfs.FS, _ *Log) { must(t, fsys.Remove(file)) })
+	f("torn", false, func(t *testing.T, fsys *memfs.FS, _ *Log) {
 		edit(t, fsys, file, func(b []byte) []byte { return b[:100] })
 	})
-	f("another batch in the same place", false, func(t *testing.T, _ *vfs.Mem, l *Log) {
+	f("another batch in the same place", false, func(t *testing.T, _ *memfs.FS, l *Log) {
 		must(t, l.TruncateTo(l.EndOffset()-3, time.UnixMilli(0)))
 		produceAs(t, l, 9, 3)
 		must(t, l.Flush(l.EndOffset()), l.dir.checkpoints.WriteRecoveryPoints())
@@ -109,7 +110,7 @@ func TestStartAfterAPeriodicSync(t *testing.T) {
 }
 
 func TestOnlyWrittenLogsAreSynced(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	f := func(second int64, want string) {
 		t.Helper()
@@ -132,7 +133,7 @@ func TestOnlyWrittenLogsAreSynced(t *testing.T) {
 
 // Logs that only wait for their periodic sync cost nothing each second, and leave nothing behind.
 func TestSyncLine(t *testing.T) {
-	d, logs := writtenLogs(t, vfs.NewMem())
+	d, logs := writtenLogs(t, memfs.New())
 	work, now := d.PendingWork(), time.Unix(1000, 0)
 	work.FlushDue(now)
 	if len(work.logs) > 0 {
@@ -164,7 +165,7 @@ func TestSyncLine(t *testing.T) {
 // The producers of the last day are written only in proportion to the records.
 func TestResumePointFollowsChange(t *testing.T) {
 	const file, past = "d/f-0/" + logfile.ResumeFile, 300
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for id := range kafka.ProducerID(past) {
 		produceAs(t, l, id, 1)

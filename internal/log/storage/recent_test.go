@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // readBytes returns what a fetch at offset gets, without its first skip bytes.
@@ -31,12 +31,12 @@ func readBytes(t *testing.T, l *Log, offset, end kafka.Offset, maxBytes, skip in
 
 // A reader that keeps up needs no read of the file.
 func TestRecentSparesReads(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, l := faultLog(t, fsys, DefaultConfig())
 	l.files.SetRecentBytes(1 << 20)
 	write(t, l, 10, 1000)
-	fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpRead {
+	fsys.SetFault(func(o memfs.Op) error {
+		if o.Kind == memfs.OpRead {
 			t.Errorf("read %s", o.Name)
 		}
 		return nil
@@ -53,7 +53,7 @@ func TestRecentEqualsFile(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		c := DefaultConfig()
 		c.SegmentBytes = 30_000
-		dirs := [2]*Dir{newDir(t, vfs.NewMem()), newDir(t, vfs.NewMem())}
+		dirs := [2]*Dir{newDir(t, memfs.New()), newDir(t, memfs.New())}
 		dirs[0].o.Files.SetRecentBytes(segment.RecentRings * 4096)
 		logs := make([][2]*Log, segment.RecentRings+2)
 		for i := range 2 * len(logs) {

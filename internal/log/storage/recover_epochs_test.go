@@ -11,12 +11,13 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // After DeleteRecords, the leader epochs may reach the disk before the new log start does. A crash
 // then brings the records back, and they need their epoch again.
 func TestEpochsOfRecordsThatReturn(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, deletionConfig())
 	numbered(t, l, 12)
 	old, _ := l.LatestEpoch()
@@ -75,7 +76,7 @@ func TestStaleEpochInFile(t *testing.T) {
 	}
 	f := func(stale logfile.EpochStart, batches []batch, want ...logfile.EpochStart) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		copyEpoch(t, l, 0, 12)
 		copyEpoch(t, l, 1, 12)
@@ -112,7 +113,7 @@ func TestStaleEpochInFile(t *testing.T) {
 func TestTruncationRemovesEpochsFromFile(t *testing.T) {
 	f := func(records int) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		_, l := faultLog(t, fsys, DefaultConfig())
 		copyEpoch(t, l, 1, 12)
 		if err := l.AssignEpoch(2, 12); err != nil {
@@ -135,7 +136,7 @@ func TestTruncationRemovesEpochsFromFile(t *testing.T) {
 
 // Recovery may read an old segment again, but trust the ones after it. Their epochs must stay.
 func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, deletionConfig())
 	for epoch := range kafka.LeaderEpoch(8) {
 		copyEpoch(t, l, epoch, 25)
@@ -160,7 +161,7 @@ func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
 func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 	f := func(batch int, wrong kafka.LeaderEpoch, unsynced int) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		for _, epoch := range []kafka.LeaderEpoch{3, 3, 5} {
 			copyEpoch(t, l, epoch, 3)
@@ -199,7 +200,7 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 
 // A rebuilt history must have the epochs that begin behind a damaged batch of the same segment.
 func TestEpochsRebuiltPastDamage(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for _, epoch := range []kafka.LeaderEpoch{0, 0, 1} {
 		copyEpoch(t, l, epoch, 3)
@@ -221,7 +222,7 @@ func TestEpochsRebuiltPastDamage(t *testing.T) {
 
 // A rebuilt history must also have the epochs that begin between two damaged batches.
 func TestEpochsRebuiltBetweenDamage(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	c.IndexIntervalBytes = 300
 	d, l := faultLog(t, fsys, c)
 	for i := range kafka.LeaderEpoch(12) {
@@ -243,7 +244,7 @@ func TestEpochsRebuiltBetweenDamage(t *testing.T) {
 
 // A record can have a batch as its value. A rebuilt history must not get its epoch from there.
 func TestEpochOfBatchInsideValue(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	copyEpoch(t, l, 1, 3)
 	copyEpoch(t, l, 2, 3)
@@ -274,7 +275,7 @@ func TestEpochOfBatchInsideValue(t *testing.T) {
 func TestWrongEpochInHistory(t *testing.T) {
 	f := func(synced []kafka.LeaderEpoch, later kafka.LeaderEpoch, want ...logfile.EpochStart) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		for _, epoch := range synced {
 			copyEpoch(t, l, epoch, 3)
@@ -297,7 +298,7 @@ func TestWrongEpochInHistory(t *testing.T) {
 
 // A clean start may find a log shorter than its recovery point. What is appended then isn't synced.
 func TestCleanStartLowersRecoveryPoint(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	copyEpoch(t, l, 3, 3)
 	_, err := l.Seal(time.UnixMilli(1000))
@@ -312,7 +313,7 @@ func TestCleanStartLowersRecoveryPoint(t *testing.T) {
 
 // Tiered storage doubts the epochs of a damaged range, so it must know that range from the start.
 func TestRebuiltEpochsReportSkippedBatch(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, deletionConfig())
 	numbered(t, l, 12)
 	path := l.path

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // The checksum doesn't cover the base offset, the length and the leader epoch of a batch. Damage
@@ -24,7 +25,7 @@ func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
 	c := DefaultConfig()
 	for _, gap := range []int64{0, 3} { // compaction leaves gaps
 		for bit := range int64(batches * uncovered * 8) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, c)
 			for range batches {
 				copyAt(t, l, l.EndOffset()+gap, 1, 2)
@@ -47,7 +48,7 @@ func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
 // Recovery reads only the headers before its last index entry. An offset that has jumped beyond
 // that entry must not hide the batches after it, or their producers could write them twice.
 func TestJumpingOffsetHidesNoProducer(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	d, l := faultLog(t, fsys, c)
 	copyAt(t, l, 0, 1, 2)
 	numbered(t, l, 1)
@@ -71,7 +72,7 @@ func TestJumpingOffsetHidesNoProducer(t *testing.T) {
 // Zeros hide where the last batch should begin, but a few bytes can't have had so many offsets.
 func TestLastOffsetJumpsAfterDamage(t *testing.T) {
 	for _, compact := range []bool{false, true} {
-		fsys, c := vfs.NewMem(), DefaultConfig()
+		fsys, c := memfs.New(), DefaultConfig()
 		c.Compact = compact
 		d, l := faultLog(t, fsys, c)
 		for range 3 {
@@ -94,7 +95,7 @@ func TestLastOffsetJumpsAfterDamage(t *testing.T) {
 
 // A compacted log may have gaps, but no cleaner has worked on its last segment.
 func TestLastOffsetJumpsInCompactedLog(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	c.Compact = true
 	d, l := faultLog(t, fsys, c)
 	copyAt(t, l, 0, 1, 2)
@@ -112,7 +113,7 @@ func TestLastOffsetJumpsInCompactedLog(t *testing.T) {
 
 // Kafka can leave its recovery point within a gap, and so can an operator who copies a directory.
 func TestRecoveryPointInCopiedGap(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	c.Compact = true
 	d, l := faultLog(t, fsys, c)
 	copyAt(t, l, 0, 1, 1)
@@ -175,8 +176,8 @@ func TestLostEndIsNotForgotten(t *testing.T) {
 	})
 	t.Run("full disk", func(t *testing.T) {
 		fsys := logWithDamageAndLostEnd(t, endOfActive)
-		fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpCreate && strings.Contains(op.Name, logfile.SegmentListFile) {
+		fsys.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpCreate && strings.Contains(op.Name, logfile.SegmentListFile) {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -195,7 +196,7 @@ func TestLostEndIsNotForgotten(t *testing.T) {
 
 // expectDamageBelowBorder raises the border to the log's end, and restarts. All offsets from 6 on
 // must still count as damaged.
-func expectDamageBelowBorder(t *testing.T, fsys *vfs.Mem, d *Dir, l *Log) {
+func expectDamageBelowBorder(t *testing.T, fsys *memfs.FS, d *Dir, l *Log) {
 	t.Helper()
 	end, err := l.Seal(time.UnixMilli(0))
 	must(t, err)
@@ -220,9 +221,9 @@ const (
 
 // logWithDamageAndLostEnd writes four batches of two records, damages the second, and removes the
 // last.
-func logWithDamageAndLostEnd(t *testing.T, loss lostEnd) *vfs.Mem {
+func logWithDamageAndLostEnd(t *testing.T, loss lostEnd) *memfs.FS {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for range 3 {
 		copyAt(t, l, l.EndOffset(), 1, 2)
@@ -266,7 +267,7 @@ func scanLog(t *testing.T, l *Log) {
 // The border says nothing about a gap below the log start offset. Without the checkpoint of the
 // recovery points, synced batches look as if they were not.
 func TestGapBelowStartWithoutRecoveryPoint(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	logWithGaps(t, fsys, "p pPpppp")
 	d, l, _ := reopen(t, fsys, c)
 	l.hw.Store(l.EndOffset())

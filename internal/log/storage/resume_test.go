@@ -17,13 +17,13 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var faultDir = logfile.PartitionDir{Name: "f-0", Partition: faultPartition}
 
 // reopen opens the log of faultLog after its process was killed.
-func reopen(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, Recovery) {
+func reopen(t *testing.T, fsys *memfs.FS, c Config) (*Dir, *Log, Recovery) {
 	t.Helper()
 	d := newDir(t, fsys)
 	l, r, err := d.Open(faultDir, c, time.UnixMilli(0))
@@ -43,7 +43,7 @@ func write(t *testing.T, l *Log, batches, size int) {
 }
 
 // edit changes the content of a file.
-func edit(t *testing.T, fsys *vfs.Mem, name string, change func(b []byte) []byte) {
+func edit(t *testing.T, fsys *memfs.FS, name string, change func(b []byte) []byte) {
 	t.Helper()
 	b, err := fsys.ReadFile(name, 1<<30)
 	if err != nil {
@@ -67,9 +67,9 @@ func edit(t *testing.T, fsys *vfs.Mem, name string, change func(b []byte) []byte
 // and of a transactional producer that aborted every second transaction. base is the segment's base
 // offset, which is 0 unless second is set. There are producer snapshots at base, if it isn't 0, and
 // at middle. point is the recovery point.
-func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point kafka.Offset) {
+func resumable(t *testing.T, second bool) (fsys *memfs.FS, base, middle, point kafka.Offset) {
 	t.Helper()
-	fsys = vfs.NewMem()
+	fsys = memfs.New()
 	c := DefaultConfig()
 	d, l := faultLog(t, fsys, c)
 	r := rand.New(rand.NewPCG(1, 2))
@@ -294,12 +294,12 @@ func TestResume(t *testing.T) {
 // known only from snapshots. Whether or not these are damaged, the next recovery should produce the
 // same result as this one.
 func TestResumeAgain(t *testing.T) {
-	for name, damage := range map[string]func(fsys *vfs.Mem, base, middle string){
-		"as they were":               func(*vfs.Mem, string, string) {},
-		"none at the beginning":      func(fsys *vfs.Mem, base, _ string) { fsys.Remove(base) },
-		"a bad one at the beginning": func(fsys *vfs.Mem, base, _ string) { fsys.FlipBit(base, 99) },
-		"none in the middle":         func(fsys *vfs.Mem, _, middle string) { fsys.Remove(middle) },
-		"a bad one in the middle":    func(fsys *vfs.Mem, _, middle string) { fsys.FlipBit(middle, 99) },
+	for name, damage := range map[string]func(fsys *memfs.FS, base, middle string){
+		"as they were":               func(*memfs.FS, string, string) {},
+		"none at the beginning":      func(fsys *memfs.FS, base, _ string) { fsys.Remove(base) },
+		"a bad one at the beginning": func(fsys *memfs.FS, base, _ string) { fsys.FlipBit(base, 99) },
+		"none in the middle":         func(fsys *memfs.FS, _, middle string) { fsys.Remove(middle) },
+		"a bad one in the middle":    func(fsys *memfs.FS, _, middle string) { fsys.FlipBit(middle, 99) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys, base, middle, _ := resumable(t, true)
@@ -361,7 +361,7 @@ func TestResumeShorterLog(t *testing.T) {
 // TestResumeLeavesUnread damages a batch in the part of a segment that recovery doesn't read.
 // Reading that batch should fail, and all other reads should succeed.
 func TestResumeLeavesUnread(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 100, 500)
 	if err := errors.Join(l.Flush(100), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().SyncIndexes()); err != nil {
@@ -391,9 +391,9 @@ func TestResumeLeavesUnread(t *testing.T) {
 }
 
 // shortSegments returns a log with n short segments of a few batches each.
-func shortSegments(t *testing.T, n int) (*vfs.Mem, Config, *Dir, *Log) {
+func shortSegments(t *testing.T, n int) (*memfs.FS, Config, *Dir, *Log) {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes = 1500
 	d, l := faultLog(t, fsys, c)
@@ -436,7 +436,7 @@ func TestRecoveryPointAtBorder(t *testing.T) {
 // TestResumeAtDamagedTimestamp raises the timestamp of the batch at which recovery would start. The
 // time index then seems to be behind that very batch. Recovery must end, and find the damage.
 func TestResumeAtDamagedTimestamp(t *testing.T) {
-	fsys, c := vfs.NewMem(), DefaultConfig()
+	fsys, c := memfs.New(), DefaultConfig()
 	c.IndexIntervalBytes = 1
 	d, l := faultLog(t, fsys, c)
 	var last int64
@@ -449,14 +449,14 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		b[last+36] ^= 1 // in the maximum timestamp
 		return b
 	})
-	fsys.SetFault(vfs.FailNth(100_000, errors.New("recovery doesn't end"), func(vfs.Op) bool { return true }))
+	fsys.SetFault(memfs.FailNth(100_000, errors.New("recovery doesn't end"), func(memfs.Op) bool { return true }))
 	_, l, err := startLogs(fsys, c)
 	if err != nil || l.EndOffset() != 3 || !l.Incomplete() {
 		t.Errorf("the damaged batch isn't truncated as a torn tail (%v)", err)
 	}
 }
 
-func syncAll(t *testing.T, fsys *vfs.Mem) {
+func syncAll(t *testing.T, fsys *memfs.FS) {
 	t.Helper()
 	s, err := fsys.OpenSyncer(".")
 	if err == nil {
@@ -471,29 +471,29 @@ func syncAll(t *testing.T, fsys *vfs.Mem) {
 // recovery. The next recovery should produce the same result as an uninterrupted one.
 func TestRecoveryIsCut(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]func(t *testing.T, fsys *vfs.Mem, name func(suffix string) string){
-		"a torn transaction index": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
+	for name, damage := range map[string]func(t *testing.T, fsys *memfs.FS, name func(suffix string) string){
+		"a torn transaction index": func(t *testing.T, fsys *memfs.FS, name func(string) string) {
 			edit(t, fsys, name(logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
 		},
-		"a torn transaction index of the segment before": func(t *testing.T, fsys *vfs.Mem, _ func(string) string) {
+		"a torn transaction index of the segment before": func(t *testing.T, fsys *memfs.FS, _ func(string) string) {
 			edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
 		},
-		"no offset index": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
+		"no offset index": func(t *testing.T, fsys *memfs.FS, name func(string) string) {
 			if err := fsys.Remove(name(logfile.IndexSuffix)); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"a time index that lost its end": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
+		"a time index that lost its end": func(t *testing.T, fsys *memfs.FS, name func(string) string) {
 			edit(t, fsys, name(logfile.TimeIndexSuffix), func(b []byte) []byte { return b[:len(b)/2/12*12] })
 		},
-		"a torn tail": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
+		"a torn tail": func(t *testing.T, fsys *memfs.FS, name func(string) string) {
 			edit(t, fsys, name(logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-100] })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var want string
 			// first returns the files of the segment before the last one.
-			first := func(fsys *vfs.Mem) (out string) {
+			first := func(fsys *memfs.FS) (out string) {
 				all := contents(t, fsys, "d/f-0")
 				for _, suffix := range segment.Suffixes {
 					out += fmt.Sprintf("; %s %x", suffix, all[logfile.SegmentName(0, suffix)])
@@ -559,7 +559,7 @@ func TestBadMarkerBelowRecoveryPoint(t *testing.T) {
 // index entries than are buffered in memory. The rebuilt files should be identical to the original
 // ones.
 func TestRebuildTrustedSegment(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.IndexIntervalBytes = 0
 	d, l := faultLog(t, fsys, c)
@@ -627,8 +627,8 @@ func TestShortSegmentBelowRecoveryPoint(t *testing.T) {
 // corrupt batch there should open unchanged. One that is refused for another reason should keep its
 // recovery point.
 func TestBadBatchBelowRecoveryPoint(t *testing.T) {
-	setup := func() (*vfs.Mem, map[string][]byte) {
-		fsys := vfs.NewMem()
+	setup := func() (*memfs.FS, map[string][]byte) {
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		write(t, l, 10, 100)
 		if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints()); err != nil {
@@ -729,7 +729,7 @@ func TestTornTail(t *testing.T) {
 		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, config)
 			for len(l.view.Load().segments) < 3 {
 				write(t, l, 1, 300)
@@ -749,7 +749,7 @@ func TestTornTail(t *testing.T) {
 			edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\nf 0 %d\n", active.Base) })
 			edit(t, fsys, file, func(b []byte) []byte { return c.damage(b, last) })
 			var synced string // the last kind of call that changed the segment
-			fsys.SetFault(func(op vfs.Op) error {
+			fsys.SetFault(func(op memfs.Op) error {
 				if op.Name == file && op.Kind.Changes() {
 					synced = op.Kind.String()
 				}
@@ -800,7 +800,7 @@ func TestTornTail(t *testing.T) {
 // truncated to its content when the segment rolls, when the log closes, and by recovery after a
 // kill.
 func TestPreallocate(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	config := DefaultConfig()
 	config.SegmentBytes, config.Preallocate = 2000, true
 	sizes := func() (out []int) {

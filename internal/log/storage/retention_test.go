@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestRetentionBelowHighWatermark verifies that retention removes nothing above the high watermark,
@@ -19,7 +19,7 @@ import (
 func TestRetentionBelowHighWatermark(t *testing.T) {
 	c := DefaultConfig()
 	c.SegmentBytes, c.RetentionTime = 1000, 100
-	d, l := faultLog(t, vfs.NewMem(), c)
+	d, l := faultLog(t, memfs.New(), c)
 	write(t, l, 30, 200)
 	end := l.EndOffset()
 	late := time.UnixMilli(1_000_000)
@@ -50,7 +50,7 @@ func TestRetentionBytes(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		c := DefaultConfig()
 		c.SegmentBytes, c.RetentionBytes = 1000, 1500
-		d, l := faultLog(t, vfs.NewMem(), c)
+		d, l := faultLog(t, memfs.New(), c)
 		write(t, l, 20, 200)
 		// Set this only now, because a compacted log rejects records without a key.
 		c.Compact = compact
@@ -85,7 +85,7 @@ func TestRetentionOfFutureRecords(t *testing.T) {
 	for _, by := range []string{"retention.bytes", "log start offset"} {
 		c := DefaultConfig()
 		c.RetentionTime, c.TimestampAfterMax = time.Second, math.MaxInt64
-		d, l := faultLog(t, vfs.NewMem(), c)
+		d, l := faultLog(t, memfs.New(), c)
 		now := time.UnixMilli(1_000_000)
 		future := now.AddDate(10, 0, 0)
 		appendBatch(t, l, recordtest.Batch(t, recordtest.Plain(), future.UnixMilli(), "x"), record.Client, now.UnixMilli())
@@ -118,7 +118,7 @@ func TestRetentionOfFutureRecords(t *testing.T) {
 func TestRetentionOfDamagedSegment(t *testing.T) {
 	c := DefaultConfig()
 	c.SegmentBytes, c.RetentionTime = 1000, time.Hour
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, c)
 	write(t, l, 30, 200)
 	l.SetHighWatermark(l.EndOffset())

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // The producer ids of a rewindLog.
@@ -28,7 +28,7 @@ const (
 // rewindLog is a log with several kinds of producers, and a record of its batches.
 type rewindLog struct {
 	t       *testing.T
-	fsys    *vfs.Mem
+	fsys    *memfs.FS
 	dir     *Dir
 	log     *Log
 	batches []record.Facts
@@ -38,7 +38,7 @@ type rewindLog struct {
 var rewindNow = time.UnixMilli(1000)
 
 func newRewindLog(t *testing.T) *rewindLog {
-	r := &rewindLog{t: t, fsys: vfs.NewMem(), want: producer.NewState(0)}
+	r := &rewindLog{t: t, fsys: memfs.New(), want: producer.NewState(0)}
 	r.dir, r.log = faultLog(t, r.fsys, DefaultConfig())
 	return r
 }
@@ -94,8 +94,8 @@ func (r *rewindLog) truncate(n int) (reads int) {
 	for _, f := range r.batches {
 		r.want.Apply(&f)
 	}
-	r.fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead {
+	r.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpRead {
 			reads++
 		}
 		return nil

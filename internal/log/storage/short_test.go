@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // closedLog returns a disk with a log of 100 batches in each of two segments, after a clean stop.
 // It also returns the name of the second segment without its suffix.
-func closedLog(t *testing.T) (*vfs.Mem, string) {
-	fsys := vfs.NewMem()
+func closedLog(t *testing.T) (*memfs.FS, string) {
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for range 2 {
 		_, err := l.Seal(time.UnixMilli(1000))

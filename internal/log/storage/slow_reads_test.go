@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // heldReads is a file system in which each read waits for a function, unless that function reads.
@@ -46,7 +47,7 @@ const coldBatches = 3 * segment.TailEntries
 
 // coldLog returns a log after a restart. Most of its index entries are only in the files.
 func coldLog(t *testing.T) (*heldReads, *Log) {
-	c, fsys := DefaultConfig(), &heldReads{FS: vfs.NewMem()}
+	c, fsys := DefaultConfig(), &heldReads{FS: memfs.New()}
 	c.IndexIntervalBytes = 1
 	d := newDir(t, fsys)
 	l, err := d.Create(faultPartition, kafka.TopicID{1}, c, time.UnixMilli(0))

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const testReserve = 64 << 10
@@ -22,13 +23,13 @@ const testReserve = 64 << 10
 // smallDisk is a directory with a reserve, and one log of a client's topic.
 type smallDisk struct {
 	t    *testing.T
-	fsys *vfs.Mem
+	fsys *memfs.FS
 	dir  *Dir
 	log  *Log
 }
 
 func newSmallDisk(t *testing.T, c Config) *smallDisk {
-	s := &smallDisk{t: t, fsys: vfs.NewMem()}
+	s := &smallDisk{t: t, fsys: memfs.New()}
 	s.fsys.SetCapacity(1 << 20)
 	must(t, s.fsys.MkdirAll("d"), s.fsys.SyncDir(""))
 	s.open()
@@ -228,8 +229,8 @@ func TestEveryCallLacksSpace(t *testing.T) {
 		w := newWorld(t, uint64(n%5), config)
 		must(t, w.open())
 		var patient *Dir // the model opens the directory again from time to time
-		w.fsys.SetFault(vfs.FailNth(n, []error{syscall.ENOSPC, syscall.EDQUOT}[n%2], func(op vfs.Op) bool {
-			sync := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpSyncAll
+		w.fsys.SetFault(memfs.FailNth(n, []error{syscall.ENOSPC, syscall.EDQUOT}[n%2], func(op memfs.Op) bool {
+			sync := op.Kind == memfs.OpSync || op.Kind == memfs.OpSyncDir || op.Kind == memfs.OpSyncAll
 			return w.dir == patient && !patient.space.Closed() && op.Kind.Changes() && !sync && !strings.Contains(op.Name, disk.ReserveFile)
 		}))
 		var err error
@@ -297,7 +298,7 @@ func TestSyncWithoutSpaceFailsTheDirectory(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
 	_, err := plain(s.log, 10)
 	must(t, err)
-	s.fsys.SetFault(vfs.FailNth(1, syscall.ENOSPC, func(op vfs.Op) bool { return op.Kind == vfs.OpSync }))
+	s.fsys.SetFault(memfs.FailNth(1, syscall.ENOSPC, func(op memfs.Op) bool { return op.Kind == memfs.OpSync }))
 	if err := s.log.Flush(1); !errors.Is(err, ErrFailed) || s.dir.Err() == nil {
 		t.Errorf("flush: %v; directory: %v", err, s.dir.Err())
 	}
@@ -306,8 +307,8 @@ func TestSyncWithoutSpaceFailsTheDirectory(t *testing.T) {
 // TestQuotaKeepsTheDirectoryFull has a disk that reports free space, but refuses to give it.
 func TestQuotaKeepsTheDirectoryFull(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	s.fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpWrite || op.Kind == vfs.OpAllocate {
+	s.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpWrite || op.Kind == memfs.OpAllocate {
 			return syscall.EDQUOT
 		}
 		return nil
@@ -389,7 +390,7 @@ type sizeless struct{ vfs.FS }
 func (sizeless) Space(string) (total, free int64, err error) { return 0, 0, nil }
 
 func TestDiskWithoutSizeIsNotFull(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 30, 100_000)
 	must(t, d.Abandon())

@@ -10,14 +10,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // syncAllWorld returns a directory with multiple logs, each of which has records in two segments.
 // The previous process was killed, so everything needs a sync.
-func syncAllWorld(t *testing.T) (*vfs.Mem, *Dir) {
+func syncAllWorld(t *testing.T) (*memfs.FS, *Dir) {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d := newDir(t, fsys)
 	if err := fsys.SyncDir("."); err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func syncAllWorld(t *testing.T) (*vfs.Mem, *Dir) {
 	return fsys, reopenAll(t, fsys, 8)
 }
 
-func reopenAll(t *testing.T, fsys *vfs.Mem, syncAllFrom int) *Dir {
+func reopenAll(t *testing.T, fsys *memfs.FS, syncAllFrom int) *Dir {
 	t.Helper()
 	d, err := OpenDir("d", Options{FS: fsys, Files: NewFiles(fsys, 5), SyncAllFrom: syncAllFrom})
 	if err != nil {
@@ -81,10 +81,10 @@ func whole(t *testing.T, d *Dir) {
 // failure.
 func TestSyncAll(t *testing.T) {
 	fsys, d := syncAllWorld(t)
-	counts := map[vfs.OpKind]int{}
-	fsys.SetFault(func(op vfs.Op) error {
+	counts := map[memfs.OpKind]int{}
+	fsys.SetFault(func(op memfs.Op) error {
 		counts[op.Kind]++
-		if op.Kind == vfs.OpSync && !strings.HasSuffix(op.Name, ".tmp") {
+		if op.Kind == memfs.OpSync && !strings.HasSuffix(op.Name, ".tmp") {
 			t.Errorf("%s is synced alone", op.Name)
 		}
 		return nil
@@ -92,8 +92,8 @@ func TestSyncAll(t *testing.T) {
 	if err := d.Close(7); err != nil {
 		t.Fatal(err)
 	}
-	if counts[vfs.OpSyncAll] != 3 || counts[vfs.OpSync] > 5 || counts[vfs.OpSyncDir] > 5 {
-		t.Errorf("%d syncs of everything, %d of files, %d of directories", counts[vfs.OpSyncAll], counts[vfs.OpSync], counts[vfs.OpSyncDir])
+	if counts[memfs.OpSyncAll] != 3 || counts[memfs.OpSync] > 5 || counts[memfs.OpSyncDir] > 5 {
+		t.Errorf("%d syncs of everything, %d of files, %d of directories", counts[memfs.OpSyncAll], counts[memfs.OpSync], counts[memfs.OpSyncDir])
 	}
 	for seed := range uint64(20) {
 		after := fsys.Crash(rand.New(rand.NewPCG(seed, 1)))
@@ -111,7 +111,7 @@ func TestSyncAll(t *testing.T) {
 func TestSyncAllFails(t *testing.T) {
 	for n := 1; n <= 3; n++ {
 		fsys, d := syncAllWorld(t)
-		fsys.SetFault(vfs.FailNth(n, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncAll }))
+		fsys.SetFault(memfs.FailNth(n, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpSyncAll }))
 		if err := d.Close(7); !errors.Is(err, syscall.EIO) || d.Err() == nil {
 			t.Fatalf("sync %d: %v, %v", n, err, d.Err())
 		}
@@ -138,12 +138,12 @@ func TestSyncAllFails(t *testing.T) {
 // worthwhile: the disk doesn't support it, a file is a link to another disk, or there is too little
 // to sync. In these cases each file should be synced separately.
 func TestSyncAllUnsupported(t *testing.T) {
-	for name, prepare := range map[string]func(*vfs.Mem, *Dir){
-		"unsupported": func(fsys *vfs.Mem, _ *Dir) {
-			fsys.SetFault(vfs.FailNth(1, errors.ErrUnsupported, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncAll }))
+	for name, prepare := range map[string]func(*memfs.FS, *Dir){
+		"unsupported": func(fsys *memfs.FS, _ *Dir) {
+			fsys.SetFault(memfs.FailNth(1, errors.ErrUnsupported, func(op memfs.Op) bool { return op.Kind == memfs.OpSyncAll }))
 		},
-		"linked": func(_ *vfs.Mem, d *Dir) { d.syncer.linked.Store(true) },
-		"few":    func(_ *vfs.Mem, d *Dir) { d.o.SyncAllFrom = 9 },
+		"linked": func(_ *memfs.FS, d *Dir) { d.syncer.linked.Store(true) },
+		"few":    func(_ *memfs.FS, d *Dir) { d.o.SyncAllFrom = 9 },
 	} {
 		fsys, d := syncAllWorld(t)
 		prepare(fsys, d)

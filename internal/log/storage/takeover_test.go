@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestTakeOverInherits verifies the state of a copy after TakeOver, and again after a power
@@ -25,14 +25,14 @@ func TestTakeOverInherits(t *testing.T) {
 
 func takeOver(t *testing.T, batches int) {
 	now := time.UnixMilli(0)
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes, c.RetentionBytes = 1000, 0
 	_, l := faultLog(t, fsys, c)
 	if err := fsys.MkdirAll("e"); err != nil {
 		t.Fatal(err)
 	}
-	open := func(fsys *vfs.Mem) *Dir {
+	open := func(fsys *memfs.FS) *Dir {
 		t.Helper()
 		d, err := OpenDir("e", Options{FS: fsys, Files: NewFiles(fsys, 64), ProducerExpiration: 24 * time.Hour})
 		if err == nil {

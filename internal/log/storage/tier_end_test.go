@@ -7,14 +7,14 @@ import (
 
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A start after a failure at any call finds either the old log or the longer one, and no damage.
 func TestPrependFailsAnywhere(t *testing.T) {
 	now := time.UnixMilli(1)
 	for calls, done := 0, false; !done; calls++ {
-		c, disk := DefaultConfig(), vfs.NewMem()
+		c, disk := DefaultConfig(), memfs.New()
 		c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1}
 		d, l := faultLog(t, disk, c)
 		write(t, l, 12, 200)
@@ -30,7 +30,7 @@ func TestPrependFailsAnywhere(t *testing.T) {
 		l.SetConfig(c)
 
 		left := calls
-		disk.SetFault(func(vfs.Op) error {
+		disk.SetFault(func(memfs.Op) error {
 			left--
 			if left < 0 {
 				return errors.New("the disk is gone")

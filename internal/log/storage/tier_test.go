@@ -11,17 +11,18 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A lost snapshot gets replaced, perhaps by an empty one. So a failed read must not count as lost.
 func TestUnreadSnapshotIsNotLost(t *testing.T) {
-	c, disk := DefaultConfig(), vfs.NewMem()
+	c, disk := DefaultConfig(), memfs.New()
 	c.Tier.Mode = TierOn
 	_, l := faultLog(t, disk, c)
 	if err := l.Tier().StartAfter(&Prefix{End: 10, lacksProducers: true}, time.UnixMilli(1)); err != nil {
 		t.Fatal(err)
 	}
-	disk.SetFault(func(vfs.Op) error { return vfs.ErrNoDescriptors })
+	disk.SetFault(func(memfs.Op) error { return vfs.ErrNoDescriptors })
 	if lacks, err := l.Tier().LacksProducers(); lacks || !errors.Is(err, vfs.ErrNoDescriptors) {
 		t.Errorf("without descriptors: %t, %v", lacks, err)
 	}
@@ -34,7 +35,7 @@ func TestUnreadSnapshotIsNotLost(t *testing.T) {
 func TestCarriedCheckHoldsNoView(t *testing.T) {
 	c := DefaultConfig()
 	c.Tier.Mode = TierOn
-	_, l := faultLog(t, vfs.NewMem(), c)
+	_, l := faultLog(t, memfs.New(), c)
 	old := weak.Make(l.view.Load())
 	if err := errors.Join(l.Tier().checkCarried(0), l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1))); err != nil {
 		t.Fatal(err)
@@ -48,7 +49,7 @@ func TestCarriedCheckHoldsNoView(t *testing.T) {
 
 // The copy of a log that has lost its epochs still has its remote records, even if tiering is off.
 func TestPrefixWithoutEpochsIsRemote(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, l := faultLog(t, memfs.New(), DefaultConfig())
 	if err := l.Tier().StartAfter(&Prefix{End: 10}, time.UnixMilli(1)); err != nil || !l.Tier().HasRemoteOnly() {
 		t.Errorf("the log has no remote records: %v", err)
 	}
@@ -60,7 +61,7 @@ func TestLostFirstLocalSegment(t *testing.T) {
 	now := time.UnixMilli(1)
 	f := func(name string, begin func(*Log)) {
 		t.Helper()
-		c, disk := DefaultConfig(), vfs.NewMem()
+		c, disk := DefaultConfig(), memfs.New()
 		c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1}
 		d, l := faultLog(t, disk, c)
 		begin(l)
@@ -104,7 +105,7 @@ func TestLostFirstLocalSegment(t *testing.T) {
 // Local retention may wait for the store while its directory fails and is revived. The files then
 // belong to another Log.
 func TestClosedLogDeletesNoUploadedSegment(t *testing.T) {
-	c, disk := DefaultConfig(), vfs.NewMem()
+	c, disk := DefaultConfig(), memfs.New()
 	c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1, LocalBytes: 1000}
 	d, l := faultLog(t, disk, c)
 	write(t, l, 20, 200)
@@ -124,7 +125,7 @@ func TestUploadedLogIsNotCompacted(t *testing.T) {
 		t.Helper()
 		c := DefaultConfig()
 		c.SegmentBytes, c.Tier = 1000, TierConfig{Mode: TierOn, LocalTime: -1}
-		_, l := faultLog(t, vfs.NewMem(), c)
+		_, l := faultLog(t, memfs.New(), c)
 		write(t, l, 20, 200)
 		l.SetHighWatermark(l.EndOffset())
 		if drops {
@@ -149,7 +150,7 @@ func TestUploadedLogIsNotCompacted(t *testing.T) {
 // A follower that lags doesn't know that uploaded records are stable. If it has lost an index, it
 // must still check all outcomes before it uploads them again.
 func TestUploadChecksOutcomesAboveHighWatermark(t *testing.T) {
-	c, disk := DefaultConfig(), vfs.NewMem()
+	c, disk := DefaultConfig(), memfs.New()
 	c.Tier.Mode = TierOn
 	logWithGaps(t, disk, "dada p")
 	must(t, disk.Remove("d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix)))

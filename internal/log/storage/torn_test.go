@@ -11,15 +11,15 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/segment"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var firstSegment = "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
 
 // syncedAt40 returns a disk with one segment of numbered records, of which 40 were synced. It also
 // returns where the sync ended in the file.
-func syncedAt40(t *testing.T, c Config, unsynced int, stop func(*Dir) error) (_ *vfs.Mem, syncEnd int) {
-	fsys := vfs.NewMem()
+func syncedAt40(t *testing.T, c Config, unsynced int, stop func(*Dir) error) (_ *memfs.FS, syncEnd int) {
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, c)
 	numbered(t, l, 40)
 	must(t, errors.Join(l.Flush(40), d.Checkpoints().WriteRecoveryPoints()))
@@ -30,14 +30,14 @@ func syncedAt40(t *testing.T, c Config, unsynced int, stop func(*Dir) error) (_ 
 }
 
 // zeroBytes zeroes the bytes of the first segment between two positions, as far as it has them.
-func zeroBytes(t *testing.T, fsys *vfs.Mem, from, to int) {
+func zeroBytes(t *testing.T, fsys *memfs.FS, from, to int) {
 	edit(t, fsys, firstSegment, func(b []byte) []byte {
 		clear(b[from:min(to, len(b))])
 		return b
 	})
 }
 
-func namesWith(t *testing.T, fsys *vfs.Mem, part string) []string {
+func namesWith(t *testing.T, fsys *memfs.FS, part string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(contents(t, fsys, "d/f-0"))), func(name string) bool { return !strings.Contains(name, part) })
 }
 
@@ -87,7 +87,7 @@ func TestTornByLargeAppend(t *testing.T) {
 
 func TestTornRange(t *testing.T) {
 	c := DefaultConfig()
-	f := func(what string, damage func(fsys *vfs.Mem, syncEnd int), wantEnd kafka.Offset, wantTorn bool) {
+	f := func(what string, damage func(fsys *memfs.FS, syncEnd int), wantEnd kafka.Offset, wantTorn bool) {
 		t.Helper()
 		fsys, syncEnd := syncedAt40(t, c, 10, (*Dir).Abandon)
 		damage(fsys, syncEnd)
@@ -100,13 +100,13 @@ func TestTornRange(t *testing.T) {
 			must(t, d.Close(1))
 		}
 	}
-	tear := func(fsys *vfs.Mem, syncEnd int) { zeroBytes(t, fsys, syncEnd-400, syncEnd+112) }
+	tear := func(fsys *memfs.FS, syncEnd int) { zeroBytes(t, fsys, syncEnd-400, syncEnd+112) }
 	f("intact batches follow", tear, 50, true)
-	f("and then half a batch", func(fsys *vfs.Mem, syncEnd int) {
+	f("and then half a batch", func(fsys *memfs.FS, syncEnd int) {
 		tear(fsys, syncEnd)
 		edit(t, fsys, firstSegment, func(b []byte) []byte { return b[:len(b)-100] })
 	}, 49, true)
-	f("a synced batch follows", func(fsys *vfs.Mem, syncEnd int) { zeroBytes(t, fsys, syncEnd-1000, syncEnd-488) }, 50, false)
+	f("a synced batch follows", func(fsys *memfs.FS, syncEnd int) { zeroBytes(t, fsys, syncEnd-1000, syncEnd-488) }, 50, false)
 }
 
 // A mark must not explain later damage at its offset.
@@ -125,7 +125,7 @@ func TestTruncationForgetsTear(t *testing.T) {
 
 // A truncation lowers the recovery point to the new end. That must not look like a clean stop.
 func TestMetadataLogTornAfterTruncation(t *testing.T) {
-	fsys, p := vfs.NewMem(), kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
+	fsys, p := memfs.New(), kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 	open := func() (*Dir, *Log) {
 		d := newDir(t, fsys)
 		l, _, err := d.OpenLog(p, kafka.TopicID{1}, DefaultConfig(), 0, 0, time.UnixMilli(0))

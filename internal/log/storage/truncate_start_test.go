@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestDiscard cuts the power at each step. A part of the log, or all of it without its cleaned
@@ -16,7 +16,7 @@ func TestDiscard(t *testing.T) {
 	c.SegmentBytes = 1000
 	for _, start := range []int64{0, 2} {
 		for step, done := 0, false; !done; step++ {
-			disk := vfs.NewMem()
+			disk := memfs.New()
 			d, l := faultLog(t, disk, c)
 			write(t, l, 12, 200)
 			end := l.EndOffset()

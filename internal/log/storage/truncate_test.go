@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // beforeRename is a file system that calls a function once, before the next rename.
@@ -30,12 +31,12 @@ func (f *beforeRename) Rename(from, to string) error {
 
 // killAfter kills the process after n disk operations of change, and opens the log again. done is
 // set if change needed no more than that.
-func killAfter(t *testing.T, fsys *vfs.Mem, l *Log, n int64, change func() error) (_ *Log, done bool) {
+func killAfter(t *testing.T, fsys *memfs.FS, l *Log, n int64, change func() error) (_ *Log, done bool) {
 	t.Helper()
 	last := fsys.Ops() + n
-	fsys.SetFault(func(op vfs.Op) error {
+	fsys.SetFault(func(op memfs.Op) error {
 		if op.N > last {
-			return vfs.ErrPowerFailure
+			return memfs.ErrPowerFailure
 		}
 		return nil
 	})
@@ -64,7 +65,7 @@ func copyAll(t *testing.T, l, from *Log) {
 
 // A follower has copied a compacted log, and truncates it at an offset that has no record.
 func TestTruncationIntoGap(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	copyEpoch(t, l, 1, 10)
 	copyAt(t, l, 20, 2, 5)
@@ -82,7 +83,7 @@ func TestTruncationIntoGap(t *testing.T) {
 // killed, the producers of the removed records must not stay without these records.
 func TestKillWhileLogIsEmptied(t *testing.T) {
 	for n, done := int64(0), false; !done; n++ {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		numbered(t, l, 10)
 		must(t, d.Close(1))
@@ -97,7 +98,7 @@ func TestKillWhileLogIsEmptied(t *testing.T) {
 // Another log may write the recovery points while this one is emptied to start at a higher offset.
 // Its old records that were never synced must not count as synced then.
 func TestCheckpointWhileLogIsEmptied(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := memfs.New()
 	fsys := &beforeRename{FS: mem}
 	d := newDir(t, fsys)
 	l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
@@ -105,7 +106,7 @@ func TestCheckpointWhileLogIsEmptied(t *testing.T) {
 	copySingles(t, l, 1, 5)
 	must(t, l.Flush(5))
 	copySingles(t, l, 1, 250)
-	var crashed []*vfs.Mem
+	var crashed []*memfs.FS
 	fsys.call = func() {
 		must(t, d.Checkpoints().WriteRecoveryPoints())
 		for seed := range uint64(20) {
@@ -124,8 +125,8 @@ func TestCheckpointWhileLogIsEmptied(t *testing.T) {
 // A log is truncated and refilled after its future copy has compared their epochs.
 func TestTruncationDuringCopy(t *testing.T) {
 	now := time.UnixMilli(1000)
-	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
-	fsys := &beforeRename{FS: vfs.NewMem()}
+	_, from := faultLog(t, memfs.New(), DefaultConfig())
+	fsys := &beforeRename{FS: memfs.New()}
 	l := newFuture(t, fsys)
 	copySingles(t, from, 1, 20)
 	copyAll(t, l, from)
@@ -147,7 +148,7 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 	f := func(prepare func(*Log)) {
 		t.Helper()
 		for n, done := int64(0), false; !done; n++ {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			_, l := checkpointedLog(t, fsys)
 			prepare(l)
 			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
@@ -174,7 +175,7 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 	f := func(truncate func(*Log, time.Time) error) {
 		t.Helper()
-		fsys := &beforeRename{FS: vfs.NewMem()}
+		fsys := &beforeRename{FS: memfs.New()}
 		d := newDir(t, fsys)
 		l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
 		must(t, err)
@@ -220,12 +221,12 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 
 // An empty copy has no epochs that would show that its source was truncated below its start.
 func TestSourceOfEmptyCopyIsTruncated(t *testing.T) {
-	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, from := faultLog(t, memfs.New(), DefaultConfig())
 	copySingles(t, from, 1, 40)
 	from.SetHighWatermark(40)
 	_, err := from.AdvanceStartOffset(40)
 	must(t, err)
-	l := newFuture(t, vfs.NewMem())
+	l := newFuture(t, memfs.New())
 	copyAll(t, l, from)
 	must(t, from.TruncateTo(20, time.UnixMilli(1000)))
 	copySingles(t, from, 3, 60)
@@ -237,10 +238,10 @@ func TestSourceOfEmptyCopyIsTruncated(t *testing.T) {
 
 // A copy that has fallen behind its source's start begins again. That isn't a fault of the source.
 func TestCopyEndsBeforeSourceStart(t *testing.T) {
-	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, from := faultLog(t, memfs.New(), DefaultConfig())
 	copyEpoch(t, from, 1, 10)
 	copyAt(t, from, 20, 2, 5)
-	l := newFuture(t, vfs.NewMem())
+	l := newFuture(t, memfs.New())
 	copyAll(t, l, from)
 	must(t, from.TruncateTo(17, time.UnixMilli(1000)))
 	copySingles(t, from, 1, 17)
@@ -257,14 +258,14 @@ func TestCopyEndsBeforeSourceStart(t *testing.T) {
 // A log may have no batch left, after compaction or a loss. Its start must not move with the log,
 // because a standby would follow and delete its own records.
 func TestCopyWithoutBatchesKeepsStart(t *testing.T) {
-	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, from := faultLog(t, memfs.New(), DefaultConfig())
 	from.mu.Lock()
 	err := from.activateLocked()
 	_, rollErr := from.rollLocked(20, time.UnixMilli(1000))
 	from.mu.Unlock()
 	must(t, err, rollErr)
 	from.SetHighWatermark(20)
-	l := newFuture(t, vfs.NewMem())
+	l := newFuture(t, memfs.New())
 	copyAll(t, l, from)
 	must(t, l.TakeOver(from))
 	if l.LogStartOffset() != 0 || l.EndOffset() != 20 {
@@ -275,7 +276,7 @@ func TestCopyWithoutBatchesKeepsStart(t *testing.T) {
 // The cleaner may look at a log while a truncation writes its checkpoints.
 func TestCleanerKeepsLoweredOffset(t *testing.T) {
 	for n, done := int64(0), false; !done; n++ {
-		mem := vfs.NewMem()
+		mem := memfs.New()
 		fsys := &beforeRename{FS: mem}
 		d := newDir(t, fsys)
 		l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
@@ -296,7 +297,7 @@ func TestCleanerKeepsLoweredOffset(t *testing.T) {
 
 // The callback stands for a second goroutine that opens a log during a checkpoint.
 func TestOpenDuringCheckpoint(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, _ := checkpointedLog(t, fsys)
 	b, err := d.Create(kafka.TopicPartition{Topic: "zzz"}, kafka.TopicID{2}, DefaultConfig(), time.UnixMilli(0))
 	must(t, err)
@@ -323,7 +324,7 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 
 // A cleaned offset above the end must go at once. Later records would count as compacted.
 func TestCleanedOffsetAboveEndDuringFlush(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	_, l := faultLog(t, memfs.New(), DefaultConfig())
 	copySingles(t, l, 1, 20)
 	l.SetCleanedTo(45)
 	l.flushing.Lock()
@@ -342,7 +343,7 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 	f := func(start, offset, wantEnd kafka.Offset) {
 		t.Helper()
 		for n, done := int64(0), false; !done; n++ {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d, l := faultLog(t, fsys, DefaultConfig())
 			for range 5 {
 				copyEpoch(t, l, 1, 10)
@@ -372,7 +373,7 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 
 // The log is truncated and grows again after the cleaner has chosen its range.
 func TestTruncationBeforeClean(t *testing.T) {
-	_, l := faultLog(t, vfs.NewMem(), compactedConfig())
+	_, l := faultLog(t, memfs.New(), compactedConfig())
 	numbered(t, l, 20)
 	_, err := clean(t, l, time.UnixMilli(2000), nil)
 	must(t, err)
@@ -389,7 +390,7 @@ func TestTruncationBeforeClean(t *testing.T) {
 
 // A clean ends while a truncation writes its lower checkpoints.
 func TestCleanEndsDuringTruncation(t *testing.T) {
-	fsys := &beforeRename{FS: vfs.NewMem()}
+	fsys := &beforeRename{FS: memfs.New()}
 	l, err := newDir(t, fsys).Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
 	must(t, err)
 	numbered(t, l, 20)
@@ -407,7 +408,7 @@ func TestCleanEndsDuringTruncation(t *testing.T) {
 // A former leader knows the places of its last batches from memory. That must not hide damage from
 // the check before a truncation, or the truncation fails the log.
 func TestTruncationInDamagedRecentAppends(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	d.o.Files.recent.SetBytes(1 << 20)
 	numbered(t, l, 5)
@@ -421,7 +422,7 @@ func TestTruncationInDamagedRecentAppends(t *testing.T) {
 // would take committed records from a replica in the ISR.
 func TestTruncationAtMovedBatch(t *testing.T) {
 	for _, bit := range []int64{4 * 8, 7*8 + 2} { // to offset 2^24, and to offset 4
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		_, l := faultLog(t, fsys, DefaultConfig())
 		numbered(t, l, 10)
 		end := l.EndOffset()
@@ -434,7 +435,7 @@ func TestTruncationAtMovedBatch(t *testing.T) {
 
 // A batch that claims too many offsets would first give the log a wrong end, and then be removed.
 func TestTruncationAfterStretchedBatch(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, l := faultLog(t, fsys, DefaultConfig())
 	numbered(t, l, 10)
 	const lowestByteOfLastOffsetDelta = 26

@@ -18,7 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // killedLogs creates logs in the states that a kill can leave them in.
@@ -74,9 +74,9 @@ func sequenced(t *testing.T, l *Log, n int) {
 
 // killed creates a log and kills its process. Then it opens the log and kills the process again
 // because the first recovery may have to create files.
-func killed(t *testing.T, make func(t *testing.T, d *Dir, l *Log)) (*vfs.Mem, Config) {
+func killed(t *testing.T, make func(t *testing.T, d *Dir, l *Log)) (*memfs.FS, Config) {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	c := DefaultConfig()
 	c.SegmentBytes = 1500
 	d, l := faultLog(t, fsys, c)
@@ -95,10 +95,10 @@ func killed(t *testing.T, make func(t *testing.T, d *Dir, l *Log)) (*vfs.Mem, Co
 }
 
 // surveyedOpen opens the log of faultLog as after a kill and returns all disk calls.
-func surveyedOpen(t *testing.T, fsys *vfs.Mem, c Config) (d *Dir, l *Log, r Recovery, ops []vfs.Op) {
+func surveyedOpen(t *testing.T, fsys *memfs.FS, c Config) (d *Dir, l *Log, r Recovery, ops []memfs.Op) {
 	t.Helper()
 	d = newDir(t, fsys)
-	fsys.SetFault(func(op vfs.Op) error {
+	fsys.SetFault(func(op memfs.Op) error {
 		ops = append(ops, op)
 		return nil
 	})
@@ -124,13 +124,13 @@ func TestUncleanStartChangesNothing(t *testing.T) {
 			d, l, _, ops := surveyedOpen(t, fsys, c)
 			lists := 0
 			for _, op := range ops {
-				if op.Kind == vfs.OpList {
+				if op.Kind == memfs.OpList {
 					lists++
 				}
 				if op.Kind.Changes() {
 					t.Errorf("%v %s", op.Kind, op.Name)
 				}
-				if l.Size() == 0 && op.Kind == vfs.OpOpen && !strings.HasSuffix(op.Name, logfile.SnapshotSuffix) && !strings.HasSuffix(op.Name, logfile.EpochsFile) && !strings.HasSuffix(op.Name, logfile.PartitionMetadataFile) {
+				if l.Size() == 0 && op.Kind == memfs.OpOpen && !strings.HasSuffix(op.Name, logfile.SnapshotSuffix) && !strings.HasSuffix(op.Name, logfile.EpochsFile) && !strings.HasSuffix(op.Name, logfile.PartitionMetadataFile) {
 					t.Errorf("%v %s of an empty log", op.Kind, op.Name)
 				}
 			}
@@ -197,7 +197,7 @@ func TestUncleanStartRepairs(t *testing.T) {
 						t.Fatal(err)
 					}
 					d, l, _, _ := surveyedOpen(t, fsys, c)
-					compare := func(when string, fsys *vfs.Mem) {
+					compare := func(when string, fsys *memfs.FS) {
 						t.Helper()
 						for n, want := range before {
 							if got := contents(t, fsys, "d/f-0")[n]; string(got) != string(want) {
@@ -252,7 +252,7 @@ func TestUncleanEmptyTransactionIndex(t *testing.T) {
 // recovered, and the files written by recovery should be durable before the next clean-shutdown
 // mark.
 func TestRecoveryAfterCleanStop(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	abortedTxn(t, l, 10)
 	if err := d.Close(1); err != nil {
@@ -304,7 +304,7 @@ func TestTrusted(t *testing.T) {
 func TestSyncedStaysSynced(t *testing.T) {
 	f := func(crashes int) {
 		t.Helper()
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		for range 3 {
 			copyEpoch(t, l, 0, 1)
@@ -333,7 +333,7 @@ func TestSyncedStaysSynced(t *testing.T) {
 // TestNamesAfterKill tests the directory of a log that a process created before it was killed. The
 // directory's name should be durable after the next process has called Flush.
 func TestNamesAfterKill(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	if err := fsys.SyncDir("."); err != nil {
 		t.Fatal(err)
@@ -360,7 +360,7 @@ func TestNamesAfterKill(t *testing.T) {
 // TestStartOfNewLogSurvives empties a new log, as a follower does whose leader has deleted all
 // records. If it lost that start and were elected, the partition would use its offsets again.
 func TestStartOfNewLogSurvives(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	_, l := faultLog(t, fsys, DefaultConfig())
 	must(t, fsys.SyncDir("."), l.TruncateFullyAndStartAt(20, -1, time.UnixMilli(1000)))
 	for seed := range uint64(8) {
@@ -374,7 +374,7 @@ func TestStartOfNewLogSurvives(t *testing.T) {
 // TestSameNameAgain deletes a partition and creates a new one with the same name. The old
 // checkpoint entries should not apply to the new partition, even after a kill.
 func TestSameNameAgain(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 10, 100)
 	l.SetHighWatermark(10)
@@ -415,7 +415,7 @@ func TestSameNameAgain(t *testing.T) {
 // TestSnapshotAtNewEnd loses the end of a log, which then ends at an older snapshot. That snapshot
 // should be left unchanged, and the newer one should be removed.
 func TestSnapshotAtNewEnd(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	var size int64
 	for range 2 {

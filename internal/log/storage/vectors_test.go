@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // newDir opens a directory "d" on fsys.
@@ -127,7 +128,7 @@ func configOf(t testing.TB, m map[string]string) Config {
 func TestAppendVectors(t *testing.T) {
 	for _, c := range fixture.Lines[appendCase](t, "vectors/appends.jsonl.gz") {
 		t.Run(c.Case, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d := newDir(t, fsys)
 			tp := kafka.TopicPartition{Topic: "t", Partition: 0}
 			config := configOf(t, c.Config)
@@ -242,7 +243,7 @@ func checkProducers(t *testing.T, l *Log, f *finalState) {
 // reopenVector opens the log twice. The first time, the log trusts its files. The second time, the
 // indexes and snapshots are missing and the log must be recovered. It must arrive at the same state
 // each time, and recovery must write the same small files again.
-func reopenVector(t *testing.T, fsys *vfs.Mem, d *Dir, f *finalState) {
+func reopenVector(t *testing.T, fsys *memfs.FS, d *Dir, f *finalState) {
 	t.Helper()
 	before := contents(t, fsys, "d/t-0")
 	if err := d.Close(7); err != nil {

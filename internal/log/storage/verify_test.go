@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // verifying is a log requiring transactions to be verified.
@@ -22,7 +22,7 @@ type verifying struct {
 const txnProducer kafka.ProducerID = 9
 
 func newVerifying(t *testing.T) *verifying {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/testkit/fixture"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 // patient is a stopped node that a test damages and repairs.
 type patient struct {
 	t    *testing.T
-	fs   *vfs.Mem
+	fs   *memfs.FS
 	dirs []string // log.dirs
 	id   kafka.BrokerID
 }
@@ -213,8 +213,8 @@ func repairs() []repair {
 		}, restore(quorum)},
 		{"delete it when you no longer need it", put(segment+".to-9.epoch-0.diverged", ""), remove(segment + ".to-9.epoch-0.diverged")},
 		{"check the file's owner and mode", func(p *patient) {
-			p.fs.SetFault(func(op vfs.Op) error {
-				if op.Kind == vfs.OpList && op.Name == txn {
+			p.fs.SetFault(func(op memfs.Op) error {
+				if op.Kind == memfs.OpList && op.Name == txn {
 					return os.ErrPermission
 				}
 				return nil

@@ -21,13 +21,14 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // unpack copies the files of an archive that start with one of the prefixes into an in-memory file
 // system, under the same names.
-func unpack(t testing.TB, name string, prefixes ...string) *vfs.Mem {
+func unpack(t testing.TB, name string, prefixes ...string) *memfs.FS {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	for file, data := range fixture.Archive(t, name) {
 		if slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(file, p+"/") }) {
 			if index := path.Ext(file); len(data) > 5<<20 && (index == ".index" || index == ".timeindex") {
@@ -41,7 +42,7 @@ func unpack(t testing.TB, name string, prefixes ...string) *vfs.Mem {
 	return m
 }
 
-func putFile(t testing.TB, m *vfs.Mem, file string, data []byte) {
+func putFile(t testing.TB, m *memfs.FS, file string, data []byte) {
 	t.Helper()
 	err := m.MkdirAll(path.Dir(file))
 	if err == nil {
@@ -60,7 +61,7 @@ func putFile(t testing.TB, m *vfs.Mem, file string, data []byte) {
 	}
 }
 
-func getFile(t testing.TB, m *vfs.Mem, file string) []byte {
+func getFile(t testing.TB, m *memfs.FS, file string) []byte {
 	t.Helper()
 	b, err := m.ReadFile(file, 1<<30)
 	if err != nil {
@@ -70,10 +71,10 @@ func getFile(t testing.TB, m *vfs.Mem, file string) []byte {
 }
 
 // runCheck checks directories in memory, verifying that the check only reads.
-func runCheck(t testing.TB, m *vfs.Mem, paths ...string) *Report {
+func runCheck(t testing.TB, m *memfs.FS, paths ...string) *Report {
 	t.Helper()
-	m.SetFault(func(op vfs.Op) error {
-		if op.Kind.Changes() || op.Kind == vfs.OpLock {
+	m.SetFault(func(op memfs.Op) error {
+		if op.Kind.Changes() || op.Kind == memfs.OpLock {
 			t.Errorf("fsck does %v on %s", op.Kind, op.Name)
 		}
 		return nil
@@ -359,7 +360,7 @@ func TestDamage(t *testing.T) {
 // TestFaults introduces one fault at a time into directories closed cleanly.
 func TestFaults(t *testing.T) {
 	const a, b = "1/a", "1/b"
-	var m *vfs.Mem
+	var m *memfs.FS
 	edit := func(file string, change func([]byte) []byte) {
 		putFile(t, m, file, change(slices.Clone(getFile(t, m, file))))
 	}
@@ -756,9 +757,9 @@ func TestAbsent(t *testing.T) {
 // check everything else. While a broker is running, a file that has disappeared is not an error.
 func TestDiskErrors(t *testing.T) {
 	m := unpack(t, "jbod-4.4", "1/a", "1/b")
-	run := func(live bool, name string, kind vfs.OpKind, err error) *Report {
+	run := func(live bool, name string, kind memfs.OpKind, err error) *Report {
 		hit := false
-		m.SetFault(func(op vfs.Op) error {
+		m.SetFault(func(op memfs.Op) error {
 			if op.Name == name && op.Kind == kind {
 				hit = true
 				return err
@@ -776,17 +777,17 @@ func TestDiskErrors(t *testing.T) {
 	eio := errors.New("input/output error")
 	for _, c := range []struct {
 		name, check string
-		kind        vfs.OpKind
+		kind        memfs.OpKind
 	}{
-		{"1/b/slow-0/00000000000000000000.log", "unreadable", vfs.OpOpen},
-		{"1/b/slow-0/00000000000000000000.log", "unreadable", vfs.OpRead},
-		{"1/b/slow-0/00000000000000000000.index", "unreadable", vfs.OpRead},
-		{"1/b/slow-0/partition.metadata", "unreadable", vfs.OpRead},
-		{"1/b/slow-0/leader-epoch-checkpoint", "unreadable", vfs.OpRead},
-		{"1/b/slow-0", "unreadable", vfs.OpList},
-		{"1/b/meta.properties", "meta-properties", vfs.OpRead},
-		{"1/b/recovery-point-offset-checkpoint", "checkpoint", vfs.OpRead},
-		{"1/a/__cluster_metadata-0/00000000000000000000.log", "unreadable", vfs.OpRead},
+		{"1/b/slow-0/00000000000000000000.log", "unreadable", memfs.OpOpen},
+		{"1/b/slow-0/00000000000000000000.log", "unreadable", memfs.OpRead},
+		{"1/b/slow-0/00000000000000000000.index", "unreadable", memfs.OpRead},
+		{"1/b/slow-0/partition.metadata", "unreadable", memfs.OpRead},
+		{"1/b/slow-0/leader-epoch-checkpoint", "unreadable", memfs.OpRead},
+		{"1/b/slow-0", "unreadable", memfs.OpList},
+		{"1/b/meta.properties", "meta-properties", memfs.OpRead},
+		{"1/b/recovery-point-offset-checkpoint", "checkpoint", memfs.OpRead},
+		{"1/a/__cluster_metadata-0/00000000000000000000.log", "unreadable", memfs.OpRead},
 	} {
 		r := run(false, c.name, c.kind, eio)
 		if !slices.ContainsFunc(r.Findings, func(f *Finding) bool {
@@ -804,7 +805,7 @@ func TestDiskErrors(t *testing.T) {
 			}
 		}
 	}
-	if r := run(true, "1/b/slow-0/00000000000000000000.log", vfs.OpOpen, fs.ErrNotExist); !r.has("1/b/slow-0/00000000000000000000.log", "vanished", Note) || !r.Live {
+	if r := run(true, "1/b/slow-0/00000000000000000000.log", memfs.OpOpen, fs.ErrNotExist); !r.has("1/b/slow-0/00000000000000000000.log", "vanished", Note) || !r.Live {
 		t.Errorf("a file that vanished is not said in\n%s", textOf(r, Note))
 	}
 }

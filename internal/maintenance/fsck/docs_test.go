@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const formatDocs = "../../../docs/contributors/format"
@@ -244,7 +244,7 @@ func TestFormatDocs(t *testing.T) {
 
 // formatCheckpoint reads a snapshot from its own file system.
 func formatCheckpoint(e formatExample) (out []string, err error) {
-	m := vfs.NewMem()
+	m := memfs.New()
 	f, err := m.Create("checkpoint")
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // FuzzCheck checks a partition with arbitrary file contents. The check should not fail, and the
@@ -36,7 +37,7 @@ func FuzzCheck(f *testing.F) {
 		"00000000000000000005.log", "00000000000000000005.index", "00000000000000000005.timeindex", "00000000000000000005.txnindex",
 		"00000000000000000005.snapshot", "00000000000000000060.snapshot", "leader-epoch-checkpoint",
 	}
-	m := vfs.NewMem()
+	m := memfs.New()
 	open := map[bool][len(names)]vfs.File{}
 	for clean, dir := range map[bool]string{false: "killed", true: "clean"} {
 		putFile(f, m, dir+"/meta.properties", files["1/data/meta.properties"])

@@ -15,13 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var partition = kafka.TopicPartition{Topic: "t"}
 
 // withKnownDamage closes a directory after it has found a batch with a flipped offset.
-func withKnownDamage(t *testing.T, fsys *vfs.Mem, path string) {
+func withKnownDamage(t *testing.T, fsys *memfs.FS, path string) {
 	now := time.UnixMilli(1)
 	d := replicatest.Dir(t, fsys, path, kafka.DirectoryID{})
 	must.Succeed(t, d.Begin())
@@ -48,7 +48,7 @@ func withKnownDamage(t *testing.T, fsys *vfs.Mem, path string) {
 
 // A directory that returns must not serve a moved batch that it knew of.
 func TestRevivalChecksKnownDamage(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	image, _ := metadatatest.NewDelta(t).Apply()
 	must.Succeed(t, fsys.MkdirAll("/b"))
 	must.Succeed(t, logfile.WriteMeta(fsys, "/b", logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{0: 77}}))

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/metalog"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const (
@@ -30,8 +31,8 @@ func put(disk vfs.FS, name, text string) error {
 }
 
 // usedDisk has a node with its metadata log in a, and a partition in each of a and b.
-func usedDisk(t *testing.T) *vfs.Mem {
-	disk := vfs.NewMem()
+func usedDisk(t *testing.T) *memfs.FS {
+	disk := memfs.New()
 	for _, f := range [][2]string{
 		{"a/meta.properties", "a"}, {"a" + segment, "records"}, {"a" + logName + "/quorum-state", "vote"}, {"a" + points, "0\n2\n__cluster_metadata 0 7\nt 0 5\n"},
 		{"b/meta.properties", "b"}, {"b/bootstrap.checkpoint", "an older Kafka writes it everywhere"}, {"b" + points, "0\n1\nt 1 6\n"},
@@ -69,12 +70,12 @@ func synced(t *testing.T, v Volumes) kafka.Offset {
 }
 
 // afterEachCrash cuts the power at each step, and checks the next start with each choice of volume.
-func afterEachCrash(t *testing.T, fresh func(*testing.T) *vfs.Mem, dirs, metadata string, check func(Volumes)) {
+func afterEachCrash(t *testing.T, fresh func(*testing.T) *memfs.FS, dirs, metadata string, check func(Volumes)) {
 	for steps, done := 0, false; !done && !t.Failed(); steps++ {
 		disk := fresh(t)
 		disk.FailPowerAfter(steps)
 		err := prepare(volumes(disk, dirs, metadata))
-		done = !errors.Is(err, vfs.ErrPowerFailure)
+		done = !errors.Is(err, memfs.ErrPowerFailure)
 		if done {
 			must.Succeed(t, err)
 		}
@@ -126,7 +127,7 @@ func TestControllerKnowsOfItsLoss(t *testing.T) {
 			}
 		})
 	}
-	afterEachCrash(t, func(*testing.T) *vfs.Mem { return vfs.NewMem() }, "a b", "b", func(v Volumes) {
+	afterEachCrash(t, func(*testing.T) *memfs.FS { return memfs.New() }, "a b", "b", func(v Volumes) {
 		if _, err := v.FS.Stat("b" + bootstrap); synced(t, v) != 0 || v.MetadataDir == "b" && err != nil {
 			t.Errorf("a new controller doesn't look new: %v", err)
 		}
@@ -134,7 +135,7 @@ func TestControllerKnowsOfItsLoss(t *testing.T) {
 }
 
 func TestLogStaysAfterARefusal(t *testing.T) {
-	f := func(want string, try func(*vfs.Mem, Volumes) error) {
+	f := func(want string, try func(*memfs.FS, Volumes) error) {
 		t.Helper()
 		disk := usedDisk(t)
 		err := try(disk, volumes(disk, "a b", "b"))
@@ -142,11 +143,11 @@ func TestLogStaysAfterARefusal(t *testing.T) {
 			t.Errorf("got %v, want %s; the log: %v", err, want, gone)
 		}
 	}
-	f("they differ", func(disk *vfs.Mem, v Volumes) error {
+	f("they differ", func(disk *memfs.FS, v Volumes) error {
 		must.Succeed(t, put(disk, "b"+segment, "others"))
 		return prepare(v)
 	})
-	f("space", func(disk *vfs.Mem, v Volumes) error { disk.SetCapacity(1); return prepare(v) })
-	f("locked", func(disk *vfs.Mem, v Volumes) error { disk.Lock("a/.lock"); return prepare(v) })
-	f("foreign", func(_ *vfs.Mem, v Volumes) error { return v.Prepare(func() error { return errors.New("foreign") }) })
+	f("space", func(disk *memfs.FS, v Volumes) error { disk.SetCapacity(1); return prepare(v) })
+	f("locked", func(disk *memfs.FS, v Volumes) error { disk.Lock("a/.lock"); return prepare(v) })
+	f("foreign", func(_ *memfs.FS, v Volumes) error { return v.Prepare(func() error { return errors.New("foreign") }) })
 }

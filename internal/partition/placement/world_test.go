@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 type world struct {
 	*Dirs
 	t       *testing.T
-	fsys    *vfs.Mem
+	fsys    *memfs.FS
 	a, b, c *Dir
 
 	cordon, stalled string // the path of such a directory
@@ -36,7 +36,7 @@ type world struct {
 func dirID(path string) kafka.DirectoryID { return kafka.DirectoryID{0: path[1], 15: 100} }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, fsys: vfs.NewMem()}
+	w := &world{t: t, fsys: memfs.New()}
 	w.a, w.b, w.c = w.open("/a"), w.open("/b"), w.open("/c")
 	unique := byte(0)
 	w.Dirs = New(Options{

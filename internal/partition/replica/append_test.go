@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // watch registers a long poll and counts its notifications.
@@ -387,9 +387,9 @@ func TestSkippedEpoch(t *testing.T) {
 // A failed write or sync takes the replica offline. Pending appends fail with KAFKA_STORAGE_ERROR,
 // long polls are notified, and nothing is served anymore.
 func TestDiskFails(t *testing.T) {
-	for what, kind := range map[string]vfs.OpKind{"write": vfs.OpWrite, "sync": vfs.OpSync} {
+	for what, kind := range map[string]memfs.OpKind{"write": memfs.OpWrite, "sync": memfs.OpSync} {
 		w := newWorld(t)
-		if kind == vfs.OpSync {
+		if kind == memfs.OpSync {
 			w.config.Log.FlushMessages = 2
 		}
 		r := w.led(2)
@@ -400,7 +400,7 @@ func TestDiskFails(t *testing.T) {
 		_, consumer := watch(r, false)
 		_, follower := watch(r, true)
 		broken := errors.New("bad block")
-		w.fsys.SetFault(func(o vfs.Op) error {
+		w.fsys.SetFault(func(o memfs.Op) error {
 			if o.Kind == kind {
 				return broken
 			}
@@ -408,7 +408,7 @@ func TestDiskFails(t *testing.T) {
 		})
 		second := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
 		w.sync()
-		if kind == vfs.OpSync {
+		if kind == memfs.OpSync {
 			_, second.err = second.ack.Result()
 		}
 		wantErr(t, what, second.err, kerr.KafkaStorageError)

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const firstSegment = "/00000000000000000000.log"
@@ -62,9 +62,9 @@ func TestDuplicateIsSyncedBeforeTheOtherIsDeleted(t *testing.T) {
 	}
 	m.copyLog("/a/t-0", "/b/t-0")
 	synced := false
-	m.fsys.SetFault(func(op vfs.Op) error {
-		synced = synced || op.Kind == vfs.OpSync && op.Name == "/a/t-0"+firstSegment
-		if op.Kind == vfs.OpRename && op.Name == "/b/t-0" && !synced {
+	m.fsys.SetFault(func(op memfs.Op) error {
+		synced = synced || op.Kind == memfs.OpSync && op.Name == "/a/t-0"+firstSegment
+		if op.Kind == memfs.OpRename && op.Name == "/b/t-0" && !synced {
 			t.Error("the copy is deleted before the other log is synced")
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/candidacy"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func (w *world) place(leader int32, dir kafka.DirectoryID) {
@@ -28,7 +29,7 @@ func TestIncompleteLeaderInFailedDirectory(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
 	w.place(self, extension.IncompleteDir(0))
-	w.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
+	w.fsys.SetFault(func(memfs.Op) error { return syscall.EIO })
 	appendTo(t, r, 1, batch(t, 1, 0, -1, 0))
 	w.assigned = nil
 	r.HandOver()

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // keptDeletions returns the rows of TestDeletions that are about kept logs.
@@ -224,8 +225,8 @@ func (w *missedCommit) damage() (repair func()) {
 
 // failWrites makes each write to a segment fail.
 func (w *missedCommit) failWrites(err error) {
-	w.fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, logfile.LogSuffix) {
+	w.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpWrite && strings.HasSuffix(op.Name, logfile.LogSuffix) {
 			return err
 		}
 		return nil

@@ -18,7 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/effort"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // mover is a broker with the log directories /a, /b and /c on a single in-memory disk. It also
@@ -27,7 +27,7 @@ import (
 // power failure.
 type mover struct {
 	t    testing.TB
-	fsys *vfs.Mem
+	fsys *memfs.FS
 	dirs []*Dir
 	lost []string
 	// unlisted contains directories missing from log.dirs.
@@ -72,7 +72,7 @@ func newMover(t testing.TB) *mover { return newMoverOf(t, metadata.LatestProduct
 // newMoverOf returns a broker in a cluster with that metadata.version. Before 3.7-IV2 the
 // controller doesn't track the directories of replicas.
 func newMoverOf(t testing.TB, version metadata.Version) *mover {
-	m := &mover{t: t, version: version, fsys: vfs.NewMem(), config: TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, rng: rand.New(rand.NewPCG(1, 2)), cordoned: map[string]bool{}}
+	m := &mover{t: t, version: version, fsys: memfs.New(), config: TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}, rng: rand.New(rand.NewPCG(1, 2)), cordoned: map[string]bool{}}
 	m.config.Log.SegmentBytes, m.config.Log.IndexIntervalBytes, m.config.Log.FileDeleteDelay = 600, 100, 0
 	for _, p := range moverPaths {
 		if err := m.fsys.MkdirAll(p); err != nil {
@@ -653,7 +653,7 @@ func TestMoveDirFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.step()
-		m.fsys.SetFault(func(o vfs.Op) error {
+		m.fsys.SetFault(func(o memfs.Op) error {
 			if strings.HasPrefix(o.Name, failing+"/") {
 				return errors.New("input/output error")
 			}
@@ -810,7 +810,7 @@ func movePowerCuts(t *testing.T, version metadata.Version) {
 		run := newMoverOf(t, version)
 		run.fsys.FailPowerAfter(cut)
 		err := run.life()
-		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) && !errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFailed) {
+		if err != nil && !errors.Is(err, memfs.ErrPowerFailure) && !errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFailed) {
 			t.Fatalf("cut after %d: %v", cut, err)
 		}
 		for outcome := range outcomes {

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var consumer = Reader{Follower: -1, FollowerEpoch: -1}
@@ -158,8 +158,8 @@ func TestFetchAcrossEpochs(t *testing.T) {
 	r := w.led(2)
 	appendTo(t, r, 1, batch(t, 3, t0.UnixMilli(), -1, 0))
 	changed := false
-	w.fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpRead && !changed { // during the follower's Read
+	w.fsys.SetFault(func(o memfs.Op) error {
+		if o.Kind == memfs.OpRead && !changed { // during the follower's Read
 			changed = true
 			w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = self; c.ISR = []int32{self, 2} }))
 		}
@@ -256,8 +256,8 @@ func TestReadFails(t *testing.T) {
 		r := w.led()
 		appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
 		appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
-		w.fsys.SetFault(func(o vfs.Op) error {
-			if o.Kind == vfs.OpRead || o.Kind == vfs.OpOpen {
+		w.fsys.SetFault(func(o memfs.Op) error {
+			if o.Kind == memfs.OpRead || o.Kind == memfs.OpOpen {
 				return errors.New("bad block")
 			}
 			return nil
@@ -442,7 +442,7 @@ func TestReadOfNoBytes(t *testing.T) {
 	f := func(reader Reader, offset kafka.Offset, wantMore, wantDisk bool, wantErr error) {
 		t.Helper()
 		disk := false
-		w.fsys.SetFault(func(vfs.Op) error { disk = true; return nil })
+		w.fsys.SetFault(func(memfs.Op) error { disk = true; return nil })
 		var out Read
 		err := r.Read(t0, reader, ReadRequest{Offset: offset, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
 		defer out.Records.Release()

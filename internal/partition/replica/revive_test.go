@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestProbation revives a directory under a controller that leaves its replica in the ELR, as
@@ -114,7 +114,7 @@ func TestTwoFailedDirectories(t *testing.T) {
 	}
 	check(m.open())
 	for _, d := range m.dirs[1:] {
-		m.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
+		m.fsys.SetFault(func(memfs.Op) error { return syscall.EIO })
 		if d.Checkpoints().WriteHighWatermarks() == nil || d.Online() {
 			t.Fatal("the directory has not failed")
 		}

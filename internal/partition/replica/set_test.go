@@ -9,7 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func wantErr(t *testing.T, what string, err error, want *kerr.Error) {
@@ -198,7 +198,7 @@ func TestBroken(t *testing.T) {
 // If creating a partition fails because of the disk, only that partition is affected.
 func TestCreateFails(t *testing.T) {
 	w := newWorld(t)
-	w.fsys.SetFault(func(o vfs.Op) error {
+	w.fsys.SetFault(func(o memfs.Op) error {
 		if o.Kind.Changes() && strings.Contains(o.Name, "a-0") {
 			return errors.New("no")
 		}

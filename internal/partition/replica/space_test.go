@@ -12,11 +12,11 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // fill makes the directory of a leader full with a failed append. The disk then has no free byte.
-func fill(t *testing.T, fsys *vfs.Mem, r *Replica) {
+func fill(t *testing.T, fsys *memfs.FS, r *Replica) {
 	t.Helper()
 	fsys.SetCapacity(1)
 	wantErr(t, "append", appendTo(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)).err, kerr.KafkaStorageError)

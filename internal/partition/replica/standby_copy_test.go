@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A replica may be away during the whole rejoin, and only truncate once its cluster serves again.
@@ -106,8 +107,8 @@ func TestDoubtedFollowerOnFullDisk(t *testing.T) {
 		m.set.pairing.Store(&pairing{State: pair.State{FirstLeaderEpoch: 100, MayHaveDivergedAt: 1}, mode: copying})
 		r, full := m.replica(0), true
 		r.highWatermark.Store(highWatermark)
-		m.fsys.SetFault(func(op vfs.Op) error {
-			if full && op.Kind == vfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
+		m.fsys.SetFault(func(op memfs.Op) error {
+			if full && op.Kind == memfs.OpCreate && strings.Contains(op.Name, storage.DivergedSuffix) {
 				return vfs.ErrNoSpace
 			}
 			return nil

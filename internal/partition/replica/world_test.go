@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 const self = 1 // the broker whose Set is tested
@@ -29,7 +29,7 @@ var t0 = time.UnixMilli(1_700_000_000_000)
 type world struct {
 	unsynced []*Replica // passed to Options.Sync
 	t        testing.TB
-	fsys     *vfs.Mem
+	fsys     *memfs.FS
 	dir      *Dir
 	set      *Set
 	delta    *metadata.Delta
@@ -55,7 +55,7 @@ var (
 // newWorld returns a world with the unfenced brokers 1, 2 and 3, and no topics.
 func newWorld(t testing.TB) *world {
 	t.Helper()
-	w := &world{t: t, fsys: vfs.NewMem(), config: TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}}
+	w := &world{t: t, fsys: memfs.New(), config: TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}}
 	if err := w.fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}

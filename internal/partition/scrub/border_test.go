@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func (n *node) wantBorder(when string, want border.Border) {
@@ -258,7 +259,7 @@ func cleanPowerCuts(t testing.TB, seed uint64) error {
 			n.disk.FailPowerAfter(calls)
 			_ = w.try(n.clean)
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerFailure)
+			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.crash()
 			n.check()
 			n.verify()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // beyondRepair returns a damaged node that needs a donor. The others have compacted its damaged
@@ -135,7 +135,7 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 			n.disk.FailPowerAfter(calls)
 			n.steps(4)
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerFailure)
+			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.crash()
 			n.check()
 			n.steps(8)

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/mutant"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var seedsFlag = flag.Uint64("seeds", effort.Seeds[uint64](40), "how many seeds each model runs")
@@ -413,7 +413,7 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			n.disk.FailPowerAfter(calls)
 			n.repairer.Step()
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerFailure)
+			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.disk = n.disk.Crash(w.rng)
 			n.disk.FailPowerAfter(w.rng.IntN(30))
 			_ = w.try(n.start)

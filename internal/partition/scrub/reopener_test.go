@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // wrongHistory returns a node whose leader-epoch-checkpoint has a flipped bit, so that the only
@@ -109,7 +110,7 @@ func beginAgainPowerCuts(t testing.TB, seed uint64) error {
 			n.disk.FailPowerAfter(calls)
 			n.steps(2)
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerFailure)
+			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.crash()
 			n.steps(2)
 			if l := n.log(); l == nil || l.EndOffset() < w.end() && !l.Incomplete() {

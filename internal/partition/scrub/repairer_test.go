@@ -21,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // consume reads at offset like a consumer, and returns the base offset of the first batch.
@@ -321,8 +321,8 @@ func TestDiskErrors(t *testing.T) {
 		w.write(150)
 		n := w.nodes[0]
 		file := n.batches()[0].file
-		n.disk.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRead && op.Name == file {
+		n.disk.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpRead && op.Name == file {
 				return syscall.EIO
 			}
 			return nil
@@ -333,8 +333,8 @@ func TestDiskErrors(t *testing.T) {
 		}
 		n.disk.SetFault(nil)
 		n.flip(n.batches()[3], 40, 0)
-		n.disk.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpWrite {
+		n.disk.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpWrite {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -480,8 +480,8 @@ func TestRepairBesideFailingScan(t *testing.T) {
 		w.script("a b | c d | e f | g", "", "", "")
 		all := n.batches()
 		n.flip(all[4], 40, 0)
-		n.disk.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpOpen && path.Base(op.Name) == path.Base(all[0].file) {
+		n.disk.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpOpen && path.Base(op.Name) == path.Base(all[0].file) {
 				return &fs.PathError{Op: "open", Path: op.Name, Err: syscall.EACCES}
 			}
 			return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // tear destroys a batch with which the last sync ended, and cuts the power. Each batch must have
@@ -101,7 +101,7 @@ func tornPowerCuts(t testing.TB, seed uint64) error {
 			n.disk.FailPowerAfter(calls)
 			n.repairer.Step()
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerFailure)
+			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.crash()
 			w.settle()
 			if !slices.Equal(n.keys(), []string{"a", "b"}) || len(n.files(isAside)) == 0 {

@@ -28,7 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var partition = kafka.TopicPartition{Topic: "a"}
@@ -66,7 +66,7 @@ type world struct {
 type node struct {
 	*world
 	id        kafka.BrokerID
-	disk      *vfs.Mem
+	disk      *memfs.FS
 	config    storage.Config
 	dir       *storage.Dir
 	openFiles *storage.Files
@@ -88,7 +88,7 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 	metadatatest.Replay(t, delta, metadatatest.Topic(1, partition.Topic), p)
 	w.image, _ = delta.Apply()
 	for id := range kafka.BrokerID(3) {
-		n := &node{world: w, id: id + 1, disk: vfs.NewMem(), config: storage.DefaultConfig()}
+		n := &node{world: w, id: id + 1, disk: memfs.New(), config: storage.DefaultConfig()}
 		c := &n.config
 		c.SegmentBytes, c.IndexIntervalBytes = int32(1500+w.rng.IntN(6000)), 300
 		c.Compact, c.Delete, c.DeleteRetention = compact, false, time.Minute

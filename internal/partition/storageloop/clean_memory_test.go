@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A log with a batch that can't be rewritten counts as uncleanable, and is cleaned once an hour.
@@ -19,7 +19,7 @@ func TestCleansAgainAfterLackOfMemory(t *testing.T) {
 	growing := recordtest.Growing(t, 0, recordtest.Entry{Key: []byte("k0"), Value: []byte("outdated")})
 	recordtest.SmallMemory(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Abandon()
 		l := compacted(t, d, "a", 0)
 		v := recordtest.Validate(t, growing, record.Options{Origin: record.Replica})

@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // compacted creates a compacted log with small segments. Each round writes the same keys.
@@ -78,7 +78,7 @@ func (p *printed) String() string {
 // be unchanged, and the checkpoint should contain the result.
 func TestCleansTheFilthiestFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		defer d.Close(1)
 		var out printed
@@ -123,7 +123,7 @@ func TestCleansTheFilthiestFirst(t *testing.T) {
 // retries it.
 func TestUncleanableIsSetAside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		defer d.Abandon()
 		bad, good := compacted(t, d, "bad", 30), compacted(t, d, "good", 20)
@@ -171,12 +171,12 @@ func TestUncleanableIsSetAside(t *testing.T) {
 func TestCleanerAndFailingDisk(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		synctest.Test(t, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d := openDir(t, fsys, "d")
 			defer d.Abandon()
 			l := compacted(t, d, "t", 20)
-			fsys.SetFault(vfs.FailNth(1, errno, func(op vfs.Op) bool {
-				return op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".cleaned")
+			fsys.SetFault(memfs.FailNth(1, errno, func(op memfs.Op) bool {
+				return op.Kind == memfs.OpWrite && strings.HasSuffix(op.Name, ".cleaned")
 			}))
 			var failed error
 			loop := New(Options{
@@ -209,7 +209,7 @@ func TestCleanerAndFailingDisk(t *testing.T) {
 // by a configuration change.
 func TestCleanerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		defer d.Abandon()
 		l := compacted(t, d, "t", 2500) // 1.1 MB: several pauses
@@ -293,7 +293,7 @@ func TestPace(t *testing.T) {
 // TestSmallBuffer verifies that a thread exits if its buffer is too small for a single key.
 func TestSmallBuffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Abandon()
 		loop := New(Options{Dirs: []*storage.Dir{d}, Log: quiet, Cleaner: CleanerOptions{DedupeBytes: 40}})
 		loop.Start()
@@ -308,7 +308,7 @@ func TestSmallBuffer(t *testing.T) {
 // TestOverdue verifies that a log that isn't dirty enough is cleaned after max.compaction.lag.ms.
 func TestOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Abandon()
 		l := compacted(t, d, "t", 20)
 		c := *l.Config()
@@ -335,7 +335,7 @@ func TestOverdue(t *testing.T) {
 // still exist.
 func TestCleansUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Close(1)
 		logs := []*storage.Log{compacted(t, d, "a", 1), compacted(t, d, "b", 1)}
 		loop := New(Options{Dirs: []*storage.Dir{d}, Log: quiet, RetentionCheck: time.Second, Cleaner: CleanerOptions{DedupeBytes: 1 << 20, Threads: 2, Backoff: time.Millisecond}})

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/log/compaction"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestCleanerThreads verifies that each thread compacts one log at a time. The threads share the
@@ -40,7 +41,7 @@ func TestCleanerThreads(t *testing.T) {
 		{CleanerOptions{Threads: 2, DedupeBytes: 1 << 20, Disabled: true}, 0, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d := openDir(t, fsys, "d")
 			defer d.Close(1)
 			var logs []*storage.Log
@@ -52,12 +53,12 @@ func TestCleanerThreads(t *testing.T) {
 			loop := New(Options{Dirs: []*storage.Dir{d}, Log: quiet, Cleaner: o})
 			most := 0
 			writing := map[string]bool{} // the directories with an incomplete new segment
-			fsys.SetFault(func(op vfs.Op) error {
+			fsys.SetFault(func(op memfs.Op) error {
 				if dir, name := path.Split(op.Name); strings.HasSuffix(name, ".log.cleaned") {
 					switch op.Kind {
-					case vfs.OpCreate:
+					case memfs.OpCreate:
 						writing[dir] = true
-					case vfs.OpRename, vfs.OpRemove:
+					case memfs.OpRename, memfs.OpRemove:
 						delete(writing, dir)
 					}
 					most = max(most, len(writing))
@@ -82,7 +83,7 @@ func TestCleanerThreads(t *testing.T) {
 
 // With little free space, only the first of the cleaners that grow with the cores goes on.
 func TestSharedCleanersOnANearlyFullDisk(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	d := openDir(t, fsys, "d")
 	defer d.Close(1)
 	log := compacted(t, d, "t", 400)
@@ -105,7 +106,7 @@ func TestSharedCleanersOnANearlyFullDisk(t *testing.T) {
 // should run before Start or after Stop.
 func TestSetCleaner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		defer d.Close(1)
 		l := compacted(t, d, "t", 700)
@@ -127,8 +128,8 @@ func TestSetCleaner(t *testing.T) {
 		}
 		var full atomic.Bool
 		full.Store(true)
-		fsys.SetFault(func(op vfs.Op) error {
-			if full.Load() && op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".cleaned") {
+		fsys.SetFault(func(op memfs.Op) error {
+			if full.Load() && op.Kind == memfs.OpWrite && strings.HasSuffix(op.Name, ".cleaned") {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -162,7 +163,7 @@ func TestSetCleaner(t *testing.T) {
 // clean.
 func TestCleanBrokenOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Close(1)
 		l := compacted(t, d, "t", 700)
 		loop := New(Options{Dirs: []*storage.Dir{d}, Log: quiet, Cleaner: CleanerOptions{DedupeBytes: 1 << 20, Backoff: time.Second, MaxBytesPerSecond: 100_000}})
@@ -189,7 +190,7 @@ func TestCleanBrokenOff(t *testing.T) {
 // clean. The cleaner should check it only once per backoff.
 func TestOverdueWithoutWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDir(t, vfs.NewMem(), "d")
+		d := openDir(t, memfs.New(), "d")
 		defer d.Close(1)
 		l := compacted(t, d, "t", 20)
 		c := *l.Config()
@@ -210,7 +211,7 @@ func TestOverdueWithoutWork(t *testing.T) {
 // longer keeps track of it.
 func TestUncleanableFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		for _, topic := range []string{"bad", "scarce"} {
 			compacted(t, d, topic, 30)
@@ -243,8 +244,8 @@ func TestUncleanableFound(t *testing.T) {
 		}
 		var scarce atomic.Bool
 		scarce.Store(true)
-		fsys.SetFault(func(op vfs.Op) error {
-			if scarce.Load() && op.Kind == vfs.OpOpen && strings.HasPrefix(op.Name, "d/scarce-0/") {
+		fsys.SetFault(func(op memfs.Op) error {
+			if scarce.Load() && op.Kind == memfs.OpOpen && strings.HasPrefix(op.Name, "d/scarce-0/") {
 				return fmt.Errorf("open %s: %w", op.Name, vfs.ErrNoDescriptors)
 			}
 			return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logmove"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestLeavesFutureLogsAlone lets the background work of the target directory run for hours during
@@ -19,7 +19,7 @@ func TestLeavesFutureLogsAlone(t *testing.T) {
 	f := func(name string, configure func(*storage.Config)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				source, target := openDir(t, fsys, "a"), openDir(t, fsys, "b")
 				defer source.Close(1)
 				defer target.Close(1)

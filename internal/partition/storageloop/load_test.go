@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestProgress verifies what is logged during a long startup after a crash: the progress and an
@@ -19,7 +20,7 @@ import (
 // individual partitions is limited.
 func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		dir := openDir(t, fsys, "d")
 		const logs = 250
 		for i := range int32(logs) {
@@ -44,8 +45,8 @@ func TestProgress(t *testing.T) {
 		dir = openDir(t, fsys, "d")
 		var first string
 		slow, left := false, int64(logs)
-		fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpTruncate && strings.HasSuffix(op.Name, ".log") {
+		fsys.SetFault(func(op memfs.Op) error {
+			if op.Kind == memfs.OpTruncate && strings.HasSuffix(op.Name, ".log") {
 				if first == "" {
 					first = op.Name
 				}
@@ -122,7 +123,7 @@ func TestForecast(t *testing.T) {
 
 // Nothing can replace log-start-offset-checkpoint, so its loss must be reported.
 func TestLostStartOffsets(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	const name = "d/" + logfile.StartOffsetsFile
 	// f starts and kills a node with one log.
 	f := func(what string, wantWarning bool) {

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // pass advances the clock of a synctest bubble until all pending work has been done. It panics
@@ -82,7 +83,7 @@ func text(t *testing.T, fsys vfs.FS, name string) string {
 // should appear once, half a minute after startup.
 func TestGapIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		dir := openDir(t, fsys, "d")
 		c := storage.DefaultConfig()
 		c.SegmentBytes = 1000
@@ -139,7 +140,7 @@ func TestGapIsTold(t *testing.T) {
 
 func TestInitialDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, c := openDir(t, vfs.NewMem(), "d"), storage.DefaultConfig()
+		dir, c := openDir(t, memfs.New(), "d"), storage.DefaultConfig()
 		c.SegmentBytes, c.RetentionBytes = 1000, 1
 		loop := New(Options{Dirs: []*storage.Dir{dir}, Log: quiet, InitialDelay: 90 * time.Second})
 		if err := loop.Load(t.Context(), nil); err != nil {
@@ -168,7 +169,7 @@ func TestInitialDelay(t *testing.T) {
 // expiring producers, writing checkpoints, and removing a deleted partition after its delay.
 func TestBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		dir := openDir(t, fsys, "d")
 		loop := New(Options{Dirs: []*storage.Dir{dir}, Log: quiet, RetentionCheck: 10 * time.Second})
 		c := storage.DefaultConfig()
@@ -257,7 +258,7 @@ func TestBackground(t *testing.T) {
 // TestLoad closes many logs in two directories cleanly, loads them, and loads them again after a
 // crash.
 func TestLoad(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	config := func(kafka.TopicPartition) storage.Config { return storage.DefaultConfig() }
 	for life := range 3 {
 		dirs := []*storage.Dir{openDir(t, fsys, "a"), openDir(t, fsys, "b")}
@@ -296,7 +297,7 @@ func TestLoad(t *testing.T) {
 // TestForeignDirectory verifies that an unknown directory prevents startup, with Kafka's message.
 // lost+found is ignored.
 func TestForeignDirectory(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	for _, name := range []string{"d/lost+found", "d/photos"} {
 		if err := fsys.MkdirAll(name); err != nil {
 			t.Fatal(err)
@@ -314,7 +315,7 @@ func TestForeignDirectory(t *testing.T) {
 // should be reported once, and the shutdown should not be marked as clean.
 func TestDirFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		bad, good := vfs.NewMem(), vfs.NewMem()
+		bad, good := memfs.New(), memfs.New()
 		dirs := []*storage.Dir{openDir(t, bad, "bad"), openDir(t, good, "good")}
 		var mu sync.Mutex
 		var failed []string
@@ -338,7 +339,7 @@ func TestDirFailure(t *testing.T) {
 			logs[i] = l
 			appendTo(t, l, 1, 0)
 		}
-		bad.SetFault(vfs.FailNth(1, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpSync }))
+		bad.SetFault(memfs.FailNth(1, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpSync }))
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		mu.Lock()
@@ -367,7 +368,7 @@ func TestDirFailure(t *testing.T) {
 // The background work should have done all syncs that a roll needs, also for the first one.
 func TestAppendsNeverSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys, c := vfs.NewMem(), storage.DefaultConfig()
+		fsys, c := memfs.New(), storage.DefaultConfig()
 		dir := openDir(t, fsys, "d")
 		if err := dir.Begin(); err != nil {
 			t.Fatal(err)
@@ -377,8 +378,8 @@ func TestAppendsNeverSync(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fsys.SetFault(func(op vfs.Op) error {
-			if appending, _ := dir.Waits().Count(); appending > 0 && (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) {
+		fsys.SetFault(func(op memfs.Op) error {
+			if appending, _ := dir.Waits().Count(); appending > 0 && (op.Kind == memfs.OpSync || op.Kind == memfs.OpSyncDir) {
 				t.Errorf("an append waits for the sync of %s", op.Name)
 			}
 			return nil

@@ -8,11 +8,11 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // withWrittenLogs returns a loop whose only regular checkpoints are those of the periodic syncs.
-func withWrittenLogs(t *testing.T, fsys *vfs.Mem, logs int32) *Loop {
+func withWrittenLogs(t *testing.T, fsys *memfs.FS, logs int32) *Loop {
 	d := openDir(t, fsys, "d")
 	for p := range logs {
 		log, err := d.Create(kafka.TopicPartition{Topic: "t", Partition: p}, kafka.TopicID{1}, storage.DefaultConfig(), time.Now())
@@ -26,7 +26,7 @@ func withWrittenLogs(t *testing.T, fsys *vfs.Mem, logs int32) *Loop {
 
 func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		l := withWrittenLogs(t, fsys, 200)
 		l.Start()
 		defer l.Stop()
@@ -44,7 +44,7 @@ func TestPeriodicSyncsAreSpreadOut(t *testing.T) {
 
 func TestPeriodicSyncsBeginInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := withWrittenLogs(t, vfs.NewMem(), 3500)
+		l := withWrittenLogs(t, memfs.New(), 3500)
 		l.Start()
 		defer l.Stop()
 		f := func(after time.Duration, want int) {
@@ -64,7 +64,7 @@ func TestPeriodicSyncsBeginInSteps(t *testing.T) {
 func TestCheckpointsOfManyLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const logs, file = 4000, "d/recovery-point-offset-checkpoint"
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		l := withWrittenLogs(t, fsys, logs)
 		l.Start()
 		defer l.Stop()
@@ -85,7 +85,7 @@ func TestCheckpointsOfManyLogs(t *testing.T) {
 
 // A busy log doesn't wait for the checkpoint of a large directory.
 func TestBusyLogIsSavedAtOnce(t *testing.T) {
-	d := withWrittenLogs(t, vfs.NewMem(), 10).dirs()[0]
+	d := withWrittenLogs(t, memfs.New(), 10).dirs()[0]
 	f := func(spares int64, sinceLast time.Duration, want bool) {
 		t.Helper()
 		if got := d.worthSaving([]*storage.PeriodicSync{{Spares: spares}}, sinceLast); got != want {

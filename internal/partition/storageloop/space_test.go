@@ -16,12 +16,13 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // crowded is a directory with a reserve and one log of several segments, with all background work.
 type crowded struct {
 	t        *testing.T
-	fsys     *vfs.Mem
+	fsys     *memfs.FS
 	dir      *storage.Dir
 	log      *storage.Log
 	loop     *Loop
@@ -30,7 +31,7 @@ type crowded struct {
 }
 
 func newCrowded(t *testing.T) *crowded {
-	c := &crowded{t: t, fsys: vfs.NewMem()}
+	c := &crowded{t: t, fsys: memfs.New()}
 	files := storage.NewFiles(c.fsys, 100)
 	watch := NewSpaceMonitor(SpaceOptions{
 		Files: files, Log: slog.New(slog.NewTextHandler(&c.said, nil)), Freed: func() { c.returned++ },
@@ -175,7 +176,7 @@ func (h *hangingSpace) Space(dir string) (total, free int64, err error) {
 
 func TestHangingDiskHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &crowded{t: t, fsys: vfs.NewMem()}
+		c := &crowded{t: t, fsys: memfs.New()}
 		fsys := &hangingSpace{FS: c.fsys, release: make(chan struct{})}
 		defer close(fsys.release)
 		files := storage.NewFiles(fsys, 100)

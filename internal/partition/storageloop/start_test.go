@@ -23,6 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var byDefault = func(kafka.TopicPartition) storage.Config { return storage.DefaultConfig() }
@@ -42,13 +43,13 @@ func created(t *testing.T, d *storage.Dir, topic string, records int) *storage.L
 // touches records the calls to a file system. fail determines which of them fail.
 type touches struct {
 	mu   sync.Mutex
-	ops  []vfs.Op
-	fail func(op vfs.Op) error
+	ops  []memfs.Op
+	fail func(op memfs.Op) error
 }
 
-func watch(fsys *vfs.Mem, fail func(op vfs.Op) error) *touches {
+func watch(fsys *memfs.FS, fail func(op memfs.Op) error) *touches {
 	w := &touches{fail: fail}
-	fsys.SetFault(func(op vfs.Op) error {
+	fsys.SetFault(func(op memfs.Op) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.ops = append(w.ops, op)
@@ -109,7 +110,7 @@ func (f *failures) String() string {
 // mention a deleted partition again.
 func TestLoadKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		for i, topic := range []string{"a", "b", "c"} {
 			created(t, d, topic, i+1)
@@ -179,8 +180,8 @@ func TestLoadFailures(t *testing.T) {
 	const flipped = "d/b-0/00000000000000000000.log"
 	for _, c := range []struct {
 		name   string
-		damage func(t *testing.T, fsys *vfs.Mem)
-		fail   func(op vfs.Op) error
+		damage func(t *testing.T, fsys *memfs.FS)
+		fail   func(op memfs.Op) error
 		want   string // failed directories and partitions
 		open   string // logs of the first directory
 		clean  bool   // the directory is marked as clean on shutdown
@@ -188,7 +189,7 @@ func TestLoadFailures(t *testing.T) {
 	}{
 		{
 			name: "a partition.metadata that is bad",
-			damage: func(t *testing.T, fsys *vfs.Mem) {
+			damage: func(t *testing.T, fsys *memfs.FS) {
 				if err := fsys.FlipBit("d/b-0/"+logfile.PartitionMetadataFile, 0); err != nil {
 					t.Fatal(err)
 				}
@@ -197,18 +198,18 @@ func TestLoadFailures(t *testing.T) {
 		},
 		{
 			name:   "a synced batch that is bad",
-			damage: func(t *testing.T, fsys *vfs.Mem) { flip(t, fsys, flipped) },
+			damage: func(t *testing.T, fsys *memfs.FS) { flip(t, fsys, flipped) },
 			want:   "[] []", open: "[a-0 b-0 c-0]", clean: true, left: "b-0",
 		},
 		{
 			name:   "the same in a replica that moves in: its original may be whole",
-			damage: func(t *testing.T, fsys *vfs.Mem) { flip(t, fsys, "d/"+futureName+"/00000000000000000000.log") },
+			damage: func(t *testing.T, fsys *memfs.FS) { flip(t, fsys, "d/"+futureName+"/00000000000000000000.log") },
 			want:   "[] []", open: "[a-0 b-0 c-0]", clean: true, left: strings.TrimSuffix(futureName, "-future") + "-stray",
 		},
 		{
 			name: "a disk that refuses to read",
-			fail: func(op vfs.Op) error {
-				if op.Kind == vfs.OpRead && strings.HasPrefix(op.Name, "d/b-0/") {
+			fail: func(op memfs.Op) error {
+				if op.Kind == memfs.OpRead && strings.HasPrefix(op.Name, "d/b-0/") {
 					return syscall.EIO
 				}
 				return nil
@@ -217,7 +218,7 @@ func TestLoadFailures(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			dirs := []*storage.Dir{openDir(t, fsys, "d"), openDir(t, fsys, "e")}
 			for _, topic := range []string{"a", "b", "c"} {
 				if err := created(t, dirs[0], topic, 3).Flush(3); err != nil {
@@ -242,8 +243,8 @@ func TestLoadFailures(t *testing.T) {
 			var failed failures
 			loop := New(failed.options(Options{Dirs: dirs, RecoveryThreads: 1}))
 			broken := false
-			watch(fsys, func(op vfs.Op) error {
-				if broken && strings.HasPrefix(op.Name, "d/") && op.Kind != vfs.OpClose {
+			watch(fsys, func(op memfs.Op) error {
+				if broken && strings.HasPrefix(op.Name, "d/") && op.Kind != memfs.OpClose {
 					t.Errorf("%v %s after the directory has failed", op.Kind, op.Name)
 				}
 				if c.fail == nil {
@@ -287,7 +288,7 @@ func TestLoadFailures(t *testing.T) {
 
 const futureName = "f-0.03000000000000000000000000000000-future"
 
-func flip(t *testing.T, fsys *vfs.Mem, name string) {
+func flip(t *testing.T, fsys *memfs.FS, name string) {
 	t.Helper()
 	if err := fsys.FlipBit(name, 8*100); err != nil {
 		t.Fatal(err)
@@ -297,7 +298,7 @@ func flip(t *testing.T, fsys *vfs.Mem, name string) {
 // TestLoadRefusals interrupts startup and starts with an unknown entry in one of several
 // directories.
 func TestLoadRefusals(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("b/photos"); err != nil {
 		t.Fatal(err)
 	}
@@ -320,18 +321,18 @@ func TestCloseByOneSync(t *testing.T) {
 	const logs = 70
 	for _, c := range []struct {
 		name  string
-		fails func(op vfs.Op, syncs int) bool
+		fails func(op memfs.Op, syncs int) bool
 		error string
 	}{
-		{"all is well", func(vfs.Op, int) bool { return false }, ""},
-		{"the first sync fails", func(op vfs.Op, syncs int) bool { return op.Kind == vfs.OpSyncAll && syncs == 1 }, "sync log directory d"},
-		{"the second sync fails", func(op vfs.Op, syncs int) bool { return op.Kind == vfs.OpSyncAll && syncs == 2 }, "sync log directory d"},
-		{"a log can't be written", func(op vfs.Op, syncs int) bool {
-			return op.Kind == vfs.OpCreate && strings.HasPrefix(op.Name, "d/t33-0/")
+		{"all is well", func(memfs.Op, int) bool { return false }, ""},
+		{"the first sync fails", func(op memfs.Op, syncs int) bool { return op.Kind == memfs.OpSyncAll && syncs == 1 }, "sync log directory d"},
+		{"the second sync fails", func(op memfs.Op, syncs int) bool { return op.Kind == memfs.OpSyncAll && syncs == 2 }, "sync log directory d"},
+		{"a log can't be written", func(op memfs.Op, syncs int) bool {
+			return op.Kind == memfs.OpCreate && strings.HasPrefix(op.Name, "d/t33-0/")
 		}, "close log t33-0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			fsys := vfs.NewMem()
+			fsys := memfs.New()
 			d := openDir(t, fsys, "d")
 			if err := fsys.SyncDir("."); err != nil {
 				t.Fatal(err)
@@ -344,8 +345,8 @@ func TestCloseByOneSync(t *testing.T) {
 				created(t, d, fmt.Sprint("t", i), 2)
 			}
 			syncs := 0
-			w := watch(fsys, func(op vfs.Op) error {
-				if op.Kind == vfs.OpSyncAll {
+			w := watch(fsys, func(op memfs.Op) error {
+				if op.Kind == memfs.OpSyncAll {
 					syncs++
 				}
 				if c.fails(op, syncs) {
@@ -403,7 +404,7 @@ func TestCloseByOneSync(t *testing.T) {
 	}
 }
 
-// slow is a disk on which some calls take a while. A fault of vfs.Mem can't block, because it is
+// slow is a disk on which some calls take a while. A fault of memfs.FS can't block, because it is
 // called with the disk's lock held.
 type slow struct {
 	vfs.FS
@@ -425,7 +426,7 @@ func (s slow) RemoveAll(name string) error {
 func TestCloseInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var syncs atomic.Int64
-		fsys := slow{vfs.NewMem(), func(call, name string) {
+		fsys := slow{memfs.New(), func(call, name string) {
 			if call == "syncdir" && strings.Contains(name, "/t") {
 				syncs.Add(1)
 				time.Sleep(time.Second) // of the bubble: the disk is slow
@@ -453,7 +454,7 @@ func TestStopWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		removing := false
 		var out bytes.Buffer
-		fsys := slow{vfs.NewMem(), func(call, _ string) {
+		fsys := slow{memfs.New(), func(call, _ string) {
 			if call == "removeall" {
 				removing = true
 				time.Sleep(time.Minute) // of the bubble: the disk is slow
@@ -503,7 +504,7 @@ func TestStopWaits(t *testing.T) {
 // removal is reported once. The log start offset is checkpointed every minute.
 func TestRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		var out printed
 		loop := New(Options{Dirs: []*storage.Dir{d}, Log: slog.New(slog.NewTextHandler(&out, nil))})
@@ -576,7 +577,7 @@ func TestRounds(t *testing.T) {
 // others continue.
 func TestOfflineIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		bad, good := openDir(t, fsys, "bad"), openDir(t, fsys, "good")
 		var failed failures
 		loop := New(failed.options(Options{Dirs: []*storage.Dir{bad, good}, Cleaner: CleanerOptions{DedupeBytes: 1 << 20, Backoff: time.Minute}}))
@@ -601,8 +602,8 @@ func TestOfflineIsLeftAlone(t *testing.T) {
 		}
 		loop.Start()
 		pass(2500 * time.Millisecond)
-		w := watch(fsys, func(op vfs.Op) error {
-			if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "bad/t-0/") {
+		w := watch(fsys, func(op memfs.Op) error {
+			if op.Kind == memfs.OpSync && strings.HasPrefix(op.Name, "bad/t-0/") {
 				return syscall.EIO
 			}
 			return nil

@@ -10,14 +10,14 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestWritesNewEpochs begins an epoch in many logs at once. That must not touch the disk. The files
 // must follow within seconds, and then the directory must be idle again.
 func TestWritesNewEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		d := openDir(t, fsys, "d")
 		defer d.Close(1)
 		for p := range int32(200) {
@@ -58,11 +58,11 @@ func TestWritesNewEpochs(t *testing.T) {
 // cache long before their next sync.
 func TestWritesAgainAfterStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		l, err := openDir(t, fsys, "d").Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, storage.DefaultConfig(), time.Now())
 		must.Succeed(t, err)
 		appendTo(t, l, 1, 0)
-		fsys.SetFault(vfs.FailNth(1, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpSync }))
+		fsys.SetFault(memfs.FailNth(1, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpSync }))
 		if l.Flush(l.EndOffset()) == nil {
 			t.Fatal("the sync has not failed")
 		}

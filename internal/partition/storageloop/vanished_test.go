@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestVanishedDirectory deletes the log directory of a running node, as a /tmp cleaner or a lost
@@ -22,7 +23,7 @@ func TestVanishedDirectory(t *testing.T) {
 	f := func(name string, vanish func(fsys vfs.FS) error, create bool) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				fsys := vfs.NewMem()
+				fsys := memfs.New()
 				dir := openDir(t, fsys, "d")
 				var failed time.Time
 				l := New(Options{Dirs: []*storage.Dir{dir}, Log: quiet, DirFailed: func(*storage.Dir, error) { failed = time.Now() }})

@@ -8,12 +8,13 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A writeback that hangs must not delay an append, or count as a call that clients wait for.
 func TestWritebackIsNoSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, pieces := openDir(t, vfs.NewMem(), "d"), make(chan [2]int64)
+		dir, pieces := openDir(t, memfs.New(), "d"), make(chan [2]int64)
 		if err := dir.Begin(); err != nil {
 			t.Fatal(err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // metadata caches the files of the archived data directories that these tests need: the metadata
@@ -46,9 +47,9 @@ func archive(t testing.TB, name string) map[string][]byte {
 
 // unpack copies the metadata log of the node below prefix into a new file system. Tests using it
 // must not run in parallel, because it uses the cache metadata.
-func unpack(t testing.TB, name, prefix string) *vfs.Mem {
+func unpack(t testing.TB, name, prefix string) *memfs.FS {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	found := false
 	files := archive(t, name)
 	for _, path := range slices.Sorted(maps.Keys(files)) {

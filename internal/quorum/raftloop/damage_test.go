@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestDamageIsNotServed flips bits in a batch and in a snapshot. Followers would refuse them for
@@ -34,7 +35,7 @@ func TestDamageIsNotServed(t *testing.T) {
 	f := func(name string, at int64, serve func() error) {
 		t.Helper()
 		for _, damaged := range []bool{true, false} {
-			if err := l.r.opt.FS.(*vfs.Mem).FlipBit(l.r.dir+"/"+name, 8*at); err != nil {
+			if err := l.r.opt.FS.(*memfs.FS).FlipBit(l.r.dir+"/"+name, 8*at); err != nil {
 				t.Fatal(err)
 			}
 			if err := serve(); (err != nil) != damaged {
@@ -65,10 +66,10 @@ func TestDamageIsNotServed(t *testing.T) {
 
 // syncedLog returns a log with two batches below its recovery point, and a function that opens the
 // log on a disk and also returns the recovery point.
-func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset)) {
+func syncedLog(t *testing.T) (*memfs.FS, Log, func(*memfs.FS) (Log, kafka.Offset)) {
 	l := &leader{t: t, now: time.UnixMilli(1_000_000)}
 	var dir *storage.Dir
-	open := func(disk *vfs.Mem) (Log, kafka.Offset) {
+	open := func(disk *memfs.FS) (Log, kafka.Offset) {
 		var err error
 		if dir, err = storage.OpenDir("data", storage.Options{FS: disk, Files: storage.NewFiles(disk, 16)}); err != nil {
 			t.Fatal(err)
@@ -80,7 +81,7 @@ func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset))
 		}
 		return log, synced
 	}
-	disk := vfs.NewMem()
+	disk := memfs.New()
 	if err := errors.Join(disk.Mkdir("data"), disk.SyncDir("")); err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +180,7 @@ func TestDamageEndsDelivery(t *testing.T) {
 		l := openReplica(t, nil)
 		l.begin(2, 1)
 		l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(0, 2, 1), 2 })
-		if err := l.r.opt.FS.(*vfs.Mem).FlipBit(l.r.dir+"/"+raftlooptest.FileName(0), 8*at); err != nil {
+		if err := l.r.opt.FS.(*memfs.FS).FlipBit(l.r.dir+"/"+raftlooptest.FileName(0), 8*at); err != nil {
 			t.Fatal(err)
 		}
 		l.r.Register(Callbacks{})

@@ -21,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // metadataNode is node 1 with its metadata log on an in-memory disk.
@@ -34,7 +35,7 @@ type metadataNode struct {
 
 // startMetadata starts node 1, which leads if there is one voter and follows if there are three.
 // Every snapshot but the newest counts as too old.
-func startMetadata(fsys *vfs.Mem, voters int) (*metadataNode, error) {
+func startMetadata(fsys *memfs.FS, voters int) (*metadataNode, error) {
 	n := &metadataNode{now: time.UnixMilli(1_000_000)}
 	var set raft.VoterSet
 	for id := range kafka.BrokerID(voters) {
@@ -166,7 +167,7 @@ func (n *metadataNode) snapshotFetched(content []byte) error {
 	return n.r.Answered(n.now, s.Corr, m, nil)
 }
 
-func (n *metadataNode) names(t *testing.T, fsys *vfs.Mem) (out []string) {
+func (n *metadataNode) names(t *testing.T, fsys *memfs.FS) (out []string) {
 	t.Helper()
 	entries, err := fsys.List(n.r.dir)
 	if err != nil {
@@ -185,13 +186,13 @@ type deletion struct {
 	act     func(n *metadataNode) error
 	// check verifies the node after a restart. done is set if the power was cut after the action
 	// had completed.
-	check func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool)
+	check func(t *testing.T, n *metadataNode, fsys *memfs.FS, done bool)
 }
 
 // prepared returns a disk on which everything is synced.
-func (d deletion) prepared(t *testing.T) *vfs.Mem {
+func (d deletion) prepared(t *testing.T) *memfs.FS {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	err := fsys.MkdirAll("data")
 	if err == nil {
 		var n *metadataNode
@@ -217,7 +218,7 @@ func (d deletion) run(t *testing.T) {
 		if err == nil {
 			err = d.act(n)
 		}
-		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+		if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 			t.Fatalf("cut after %d calls: %v", cut, err)
 		}
 		done := err == nil
@@ -278,7 +279,7 @@ func TestDeletions(t *testing.T) {
 	}
 	// leaderSnapshot is a snapshot at offset 20 as a leader sends it.
 	id := kafka.OffsetAndEpoch{Offset: 20, Epoch: 2}
-	leader := vfs.NewMem()
+	leader := memfs.New()
 	w, err := CreateSnapshot(leader, ".", id, time.UnixMilli(0), raft.VoterSet{}, 0)
 	for _, v := range want[:20] {
 		err = errors.Join(err, w.Append([]byte(v)))
@@ -316,7 +317,7 @@ func TestDeletions(t *testing.T) {
 				n.now = n.now.Add(time.Hour)
 				return n.r.Step(n.now, raft.Tick{})
 			},
-			check: func(t *testing.T, n *metadataNode, _ *vfs.Mem, done bool) {
+			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, done bool) {
 				all(t, n)
 				if start := n.r.log.StartOffset(); len(n.r.snapshots) == 0 || done && (len(n.r.snapshots) > 1 || start == 0) {
 					t.Errorf("snapshots %v, and the log begins at %d", n.r.snapshots, start)
@@ -329,7 +330,7 @@ func TestDeletions(t *testing.T) {
 				n.now = n.now.Add(time.Hour)
 				return n.r.Step(n.now, raft.Tick{})
 			},
-			check: func(t *testing.T, n *metadataNode, _ *vfs.Mem, _ bool) {
+			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, _ bool) {
 				all(t, n)
 				if start := n.r.log.StartOffset(); len(n.r.snapshots) != 1 || start != 0 {
 					t.Errorf("snapshots %v, and the log begins at %d", n.r.snapshots, start)
@@ -338,7 +339,7 @@ func TestDeletions(t *testing.T) {
 		}},
 		"A snapshot from the leader replaces the log.": {{
 			voters: 3, prepare: copied, act: load(leaderSnapshot),
-			check: func(t *testing.T, n *metadataNode, _ *vfs.Mem, done bool) {
+			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, done bool) {
 				_, has := n.r.LatestSnapshot()
 				if !ends(t, n, 20, 20) && (done || has || !ends(t, n, 0, 5)) || has && !ends(t, n, 20, 20) {
 					t.Errorf("snapshot %v, and the log has %d to %d", has, n.r.log.StartOffset(), n.r.log.EndOffset())
@@ -346,7 +347,7 @@ func TestDeletions(t *testing.T) {
 			},
 		}, {
 			voters: 3, prepare: copied, act: load(damaged),
-			check: func(t *testing.T, n *metadataNode, _ *vfs.Mem, _ bool) {
+			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, _ bool) {
 				if _, has := n.r.LatestSnapshot(); has || !ends(t, n, 0, 5) {
 					t.Errorf("damaged snapshot %v, and the log has %d to %d", has, n.r.log.StartOffset(), n.r.log.EndOffset())
 				}
@@ -355,7 +356,7 @@ func TestDeletions(t *testing.T) {
 		"The log and the snapshots below the newest snapshot are deleted early.": {{
 			voters: 1, prepare: func(n *metadataNode) error {
 				n.r.cleanAt = n.now.Add(time.Hour)
-				return errors.Join(snapshots(n), n.r.opt.FS.(*vfs.Mem).FlipBit(n.r.dir+"/00000000000000000000.log", 8*70))
+				return errors.Join(snapshots(n), n.r.opt.FS.(*memfs.FS).FlipBit(n.r.dir+"/00000000000000000000.log", 8*70))
 			},
 			act: func(n *metadataNode) (err error) {
 				n.r.opt.ScrubInterval, n.r.cleanAt = time.Second, n.now.Add(time.Hour)
@@ -371,7 +372,7 @@ func TestDeletions(t *testing.T) {
 				}
 				return err
 			},
-			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, n *metadataNode, fsys *memfs.FS, done bool) {
 				all(t, n)
 				names := n.names(t, fsys)
 				kept := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, ".aside.") })
@@ -392,7 +393,7 @@ func TestDeletions(t *testing.T) {
 				}
 				return err
 			},
-			check: func(t *testing.T, n *metadataNode, _ *vfs.Mem, _ bool) {
+			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, _ bool) {
 				// The truncation isn't synced before the next append. If it is lost, the leader
 				// requests it again.
 				if end := n.r.log.EndOffset(); end < 3 || end > 5 || n.r.log.StartOffset() != 0 {
@@ -405,7 +406,7 @@ func TestDeletions(t *testing.T) {
 			prepare: func(n *metadataNode) error {
 				return errors.Join(n.propose(0, 5), n.snapshot(), n.propose(5, 10), n.snapshot(), n.propose(10, 15))
 			},
-			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, n *metadataNode, fsys *memfs.FS, done bool) {
 				saved := slices.ContainsFunc(n.names(t, fsys), func(name string) bool { return strings.HasSuffix(name, storage.DivergedSuffix) })
 				least := 15
 				if saved {
@@ -418,7 +419,7 @@ func TestDeletions(t *testing.T) {
 		}},
 		"`__cluster_metadata-0` is set aside as `-stray`.": {{
 			voters: 3, prepare: copied, act: rewindTo(0),
-			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+			check: func(t *testing.T, n *metadataNode, fsys *memfs.FS, done bool) {
 				_, err := fsys.Stat(fmt.Sprintf("%s.%032d-stray/%020d.log", n.r.dir, 0, 0))
 				if unchanged := !done && n.r.log.EndOffset() == 5; err != nil && !unchanged {
 					t.Error(err)
@@ -439,7 +440,7 @@ func TestDeletions(t *testing.T) {
 				return nil
 			},
 			act: func(*metadataNode) error { return nil },
-			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, _ bool) {
+			check: func(t *testing.T, n *metadataNode, fsys *memfs.FS, _ bool) {
 				all(t, n)
 				for _, name := range n.names(t, fsys) {
 					if strings.HasSuffix(name, partSuffix) || strings.HasSuffix(name, checkpointSuffix+deletedSuffix) {

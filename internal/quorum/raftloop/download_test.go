@@ -6,14 +6,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // fetchInPieces fetches a snapshot with the given contents, size bytes at a time. It returns the
 // position after the last piece and the event for raft.
 func fetchInPieces(t testing.TB, data []byte, size int) (int, *raft.SnapshotFetched) {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	if err := m.MkdirAll("d"); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // FuzzQuorumState tests that no file content causes a panic and that accepted content survives a
@@ -31,7 +31,7 @@ func FuzzQuorumState(f *testing.F) {
 
 func snapshotBytes(t testing.TB) []byte {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	voters := raft.NewVoterSet(raft.Voter{Key: raft.ReplicaKey{ID: 1, Directory: kafka.DirectoryID{1}}, MaxKRaft: 1,
 		Endpoints: []raft.Endpoint{{Listener: "CONTROLLER", Host: "h", Port: 1}}})
 	w, err := CreateSnapshot(m, "", kafka.OffsetAndEpoch{Offset: 7, Epoch: 2}, time.UnixMilli(1000), voters, 1)
@@ -53,7 +53,7 @@ func snapshotBytes(t testing.TB) []byte {
 
 func verifyBytes(t testing.TB, data []byte) error {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	put(t, m, "s", data)
 	_, err := verifySnapshot(m, "s", kafka.OffsetAndEpoch{}, nil)
 	return err

@@ -18,7 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // site runs replicas on one clock and a perfect network. Nodes above voters are brokers.
@@ -35,7 +35,7 @@ type site struct {
 }
 
 type siteNode struct {
-	disk   *vfs.Mem
+	disk   *memfs.FS
 	r      *Replica // nil while the node is down
 	active bool
 	seen   [][]byte
@@ -65,7 +65,7 @@ func (s *site) start(ids ...int) {
 	for _, id := range ids {
 		n := &s.nodes[id]
 		if n.disk == nil {
-			n.disk = vfs.NewMem()
+			n.disk = memfs.New()
 		}
 		var r *Replica
 		r, err := OpenReplica(Options{

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/testkit/wait"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -391,7 +391,7 @@ func TestNoVoteAfterFailure(t *testing.T) {
 	for range 2 {
 		l.Handle("CONTROLLER", m, func(r kmsg.Response) { got = append(got, r) })
 	}
-	fsys := o.FS.(*vfs.Mem)
+	fsys := o.FS.(*memfs.FS)
 	fsys.FailPowerAfter(0)
 	l.Start(Callbacks{})
 	<-l.Failed()

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // scarceFS has a descriptor only for every third call, once scarce is set.
@@ -47,7 +48,7 @@ func (s *scarceFS) SyncDir(dir string) error {
 // TestNoDescriptors writes a snapshot and quorum-state while descriptors are scarce.
 func TestNoDescriptors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fsys := &scarceFS{FS: vfs.NewMem()}
+		fsys := &scarceFS{FS: memfs.New()}
 		l, err := Open(Options{
 			NodeID: 1, FS: fsys, MetadataLogDir: "data", Controller: true, QuorumVoters: staticVoters(1), Rand: rand.New(rand.NewPCG(1, 2)),
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(fsys.FS, dir) },

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // leader simulates the leader of a quorum of three. The replica under test is node 1.
@@ -29,7 +30,7 @@ type leader struct {
 func openReplica(t *testing.T, change func(*Options)) *leader {
 	t.Helper()
 	l := &leader{t: t, now: time.UnixMilli(1_000_000)}
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("data"); err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +184,7 @@ func (l *leader) sendSnapshot(offset kafka.Offset, id kafka.OffsetAndEpoch) {
 	p := kmsg.NewFetchSnapshotResponseTopicPartition()
 	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(s.To.ID), int32(l.r.Status().Epoch)
 	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = id.Offset, int32(id.Epoch)
-	p.Bytes = l.writeSnapshot(vfs.NewMem(), "", id)
+	p.Bytes = l.writeSnapshot(memfs.New(), "", id)
 	p.Size = int64(len(p.Bytes))
 	m := kmsg.NewPtrFetchSnapshotResponse()
 	m.Topics = []kmsg.FetchSnapshotResponseTopic{{Partitions: []kmsg.FetchSnapshotResponseTopicPartition{p}}}
@@ -378,7 +379,7 @@ func TestSnapshotAfterClockStep(t *testing.T) {
 
 // On a slow disk, the controller proposes a no-op record during each sync.
 func TestOnlyVoterDeliversBetweenSyncs(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	must.Succeed(t, fsys.MkdirAll("data"))
 	n, err := startMetadata(fsys, 1)
 	must.Succeed(t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // idle commits no-ops for so long that all nodes save their high watermarks.
@@ -27,9 +28,9 @@ func (s *site) idle() {
 }
 
 // copyDisk returns a snapshot of a node's volume.
-func (s *site) copyDisk(id int) *vfs.Mem {
+func (s *site) copyDisk(id int) *memfs.FS {
 	const dir = "data/__cluster_metadata-0"
-	from, to := s.nodes[id].disk, vfs.NewMem()
+	from, to := s.nodes[id].disk, memfs.New()
 	entries, err := from.List(dir)
 	must.Succeed(s.t, errors.Join(err, to.MkdirAll(dir)))
 	for _, e := range entries {
@@ -47,7 +48,7 @@ func TestRestoredFromOlderCopies(t *testing.T) {
 			s.start(append(older, newer)...)
 			s.create(3)
 			s.idle()
-			copies := make(map[int]*vfs.Mem)
+			copies := make(map[int]*memfs.FS)
 			for _, id := range older {
 				copies[id] = s.copyDisk(id)
 			}
@@ -93,7 +94,7 @@ func TestRestoredFromOlderCopies(t *testing.T) {
 
 // The first segment begins below the only snapshot. No start could use a log that ends there.
 func TestRewindBelowOldestSnapshot(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	must.Succeed(t, fsys.MkdirAll("data"))
 	n, err := startMetadata(fsys, 1)
 	must.Succeed(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 func TestSampleBatch(t *testing.T) {
@@ -15,7 +16,7 @@ func TestSampleBatch(t *testing.T) {
 	// has a wrong length, and t is cut off.
 	f := func(committed, want kafka.Offset, segments ...string) {
 		t.Helper()
-		fsys, offset := vfs.NewMem(), kafka.Offset(0)
+		fsys, offset := memfs.New(), kafka.Offset(0)
 		for _, letters := range segments {
 			name, data := logfile.SegmentName(offset, ".log"), []byte{}
 			for _, letter := range letters {

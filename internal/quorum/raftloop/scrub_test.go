@@ -11,17 +11,18 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestSnapshotCheckErrors tests which failures of the scrubber count as damage.
 func TestSnapshotCheckErrors(t *testing.T) {
-	f := func(kind vfs.OpKind, fault error, want bool) {
+	f := func(kind memfs.OpKind, fault error, want bool) {
 		t.Helper()
 		fsys := deletion{voters: 1, prepare: func(n *metadataNode) error { return errors.Join(n.propose(0, 5), n.snapshot()) }}.prepared(t)
 		n, err := startMetadata(fsys, 1)
 		must.Succeed(t, err)
 		met := false
-		fsys.SetFault(func(op vfs.Op) error {
+		fsys.SetFault(func(op memfs.Op) error {
 			if op.Kind == kind && strings.HasSuffix(op.Name, checkpointSuffix) {
 				met = true
 				return fault
@@ -40,9 +41,9 @@ func TestSnapshotCheckErrors(t *testing.T) {
 			t.Errorf("%v: read %v, damage %v", fault, met, got)
 		}
 	}
-	f(vfs.OpOpen, vfs.ErrNoDescriptors, false)
-	f(vfs.OpOpen, fs.ErrNotExist, false)
-	f(vfs.OpRead, syscall.ENOMEM, false)
-	f(vfs.OpRead, syscall.EIO, true)
-	f(vfs.OpRead, nil, true)
+	f(memfs.OpOpen, vfs.ErrNoDescriptors, false)
+	f(memfs.OpOpen, fs.ErrNotExist, false)
+	f(memfs.OpRead, syscall.ENOMEM, false)
+	f(memfs.OpRead, syscall.EIO, true)
+	f(memfs.OpRead, nil, true)
 }

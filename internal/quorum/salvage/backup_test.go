@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 var backupDir = "/b/node-1-" + kafka.UUID{2}.String()
@@ -25,9 +26,9 @@ func at(offset kafka.Offset) kafka.OffsetAndEpoch {
 }
 
 // withSnapshots returns a disk with the snapshots 10 and 20 in /d, and an empty /b.
-func withSnapshots(t *testing.T) *vfs.Mem {
+func withSnapshots(t *testing.T) *memfs.FS {
 	t.Helper()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	err := errors.Join(fsys.MkdirAll("/d/"+metadataDir), fsys.MkdirAll("/b"), fsys.SyncDir("/"),
 		logfile.WriteMeta(fsys, "/d", logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{2}}))
 	value, _ := schema.AppendFrame(nil, &schema.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 20}, 0)

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // TestStartCanBeRepeated interrupts Start at every change it makes to the disk. The directory
@@ -45,7 +46,7 @@ func TestStartCanBeRepeated(t *testing.T) {
 		return c
 	}
 	for changes, done := 0, false; !done; changes++ {
-		fsys := vfs.NewMem()
+		fsys := memfs.New()
 		if err := fsys.MkdirAll(target.Dir); err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +78,7 @@ func TestStartCanBeRepeated(t *testing.T) {
 // TestReadElection reads copies of a voter that was catching up, and of one without quorum-state.
 // Reading must not hide either.
 func TestReadElection(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +115,7 @@ func TestReadElection(t *testing.T) {
 // TestInterruptedStartIsNotUsed verifies that no node starts in an incomplete directory, because it
 // could create an empty cluster.
 func TestInterruptedStartIsNotUsed(t *testing.T) {
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("/d/" + partDir); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func TestReadQuorumState(t *testing.T) {
 	}
 	first := &Copy{End: 2, Epoch: 1, Written: now}
 	first.Image, _ = delta.Apply()
-	fsys := vfs.NewMem()
+	fsys := memfs.New()
 	if err := fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // A question that waited for a stalled disk would hold up those about all other partitions.
@@ -19,7 +19,7 @@ func TestRetainedDuringAnAppend(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fsys, now := vfs.NewMem(), time.UnixMilli(1000)
+	fsys, now := memfs.New(), time.UnixMilli(1000)
 	d := replicatest.Dir(t, fsys, "d", kafka.DirectoryID{1})
 	must(d.Begin())
 	log, err := d.Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, storage.DefaultConfig(), now)
@@ -33,7 +33,7 @@ func TestRetainedDuringAnAppend(t *testing.T) {
 	defer valid.Release()
 
 	m, asked := &Manager{o: Options{Partitions: 1}, shards: []*shard{{}}}, false
-	fsys.SetFault(func(vfs.Op) error {
+	fsys.SetFault(func(memfs.Op) error {
 		m.Retained(log, kafka.TopicID{1}, 0)
 		asked = true
 		return nil

@@ -15,12 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // logWithoutEpochStart has lost the segment with the offsets 2 and 3, in which leader epoch 2
 // begins. Its history lets that epoch begin at 4, as after a power failure.
 func logWithoutEpochStart(t *testing.T) *storage.Log {
-	fsys, now, p, c := vfs.NewMem(), time.UnixMilli(1), kafka.TopicPartition{Topic: "t"}, storage.DefaultConfig()
+	fsys, now, p, c := memfs.New(), time.UnixMilli(1), kafka.TopicPartition{Topic: "t"}, storage.DefaultConfig()
 	c.Tier.Mode = storage.TierOn
 	d := replicatest.Dir(t, fsys, "/d", kafka.DirectoryID{})
 	must.Succeed(t, d.Begin())

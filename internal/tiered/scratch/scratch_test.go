@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -87,7 +88,7 @@ func TestFaults(t *testing.T) {
 	f := func(name string, inWrite bool, fault func([]byte) error) {
 		synctest.Test(t, func(t *testing.T) {
 			reports := 0
-			d := New(vfs.NewMem(), "/", func(error) { reports++ })
+			d := New(memfs.New(), "/", func(error) { reports++ })
 			b, got := save(t, d, random(100)), make([]byte, 100)
 			healthy := d.file.File
 			d.file.File = faultyFile{healthy, fault}

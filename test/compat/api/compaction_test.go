@@ -27,7 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	rec "github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/must"
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -75,8 +75,8 @@ func tail(s string) string { return s[max(0, len(s)-4000):] }
 type history struct {
 	t      *testing.T
 	rng    *rand.Rand
-	disk   *vfs.Mem // contains our copy of the log
-	home   string   // contains Kafka's copy
+	disk   *memfs.FS // contains our copy of the log
+	home   string    // contains Kafka's copy
 	config storage.Config
 	tp     kafka.TopicPartition
 	now    time.Time
@@ -103,7 +103,7 @@ type history struct {
 
 func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{
-		t: t, rng: rand.New(rand.NewPCG(seed, 99)), disk: vfs.NewMem(), home: t.TempDir(), tp: kafka.TopicPartition{Topic: "t", Partition: 0},
+		t: t, rng: rand.New(rand.NewPCG(seed, 99)), disk: memfs.New(), home: t.TempDir(), tp: kafka.TopicPartition{Topic: "t", Partition: 0},
 		now: time.UnixMilli(1_700_000_000_000), sequence: map[kafka.ProducerID]int32{}, pepoch: map[kafka.ProducerID]kafka.ProducerEpoch{},
 		open: map[kafka.ProducerID]bool{}, cleaned: -1, codecs: []codec.Type{codec.None}, slots: 100_000, legacy: seed%7 == 3,
 	}

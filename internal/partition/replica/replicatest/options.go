@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // Options returns the options of a broker with a single in-memory log directory. Its callbacks do
@@ -23,7 +24,7 @@ func Options(t testing.TB, id kafka.BrokerID) replica.Options {
 		Sync: func(leaders []*replica.Replica) {
 			replica.SyncLeaders(func() time.Time { return time.Time{} }, leaders)
 		},
-		ID: id, Dirs: []*replica.Dir{Dir(t, vfs.NewMem(), "/d", metadatatest.Directory)}, LagMax: 30 * time.Second,
+		ID: id, Dirs: []*replica.Dir{Dir(t, memfs.New(), "/d", metadatatest.Directory)}, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) replica.TopicConfig {
 			return replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}
 		},

@@ -1,4 +1,4 @@
-package vfs
+package memfs
 
 import (
 	"bytes"
@@ -17,10 +17,10 @@ import (
 //     The file may have its new size, but zeros instead of the data. The last write that is kept
 //     may be torn at any byte.
 //
-// Afterwards, the old Mem and its open files return ErrPowerFailure. Crash may be called again on
-// the old Mem to get another outcome of the same power failure. A file that has lost its name is
+// Afterwards, the old FS and its open files return ErrPowerFailure. Crash may be called again on
+// the old FS to get another outcome of the same power failure. A file that has lost its name is
 // gone.
-func (m *Mem) Crash(rng *rand.Rand) *Mem {
+func (m *FS) Crash(rng *rand.Rand) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := crash{rng: rng, block: 512, files: map[*node]*node{}}
@@ -32,7 +32,7 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	c.names = c.subset(m.unsafeNames())
 	c.keepData = [...]float64{0, 1, 0.5, 0.9, -1}[rng.IntN(5)]
 	m.crashed = true
-	out := NewMem()
+	out := New()
 	out.capacity, out.now, out.boots = m.capacity, m.now, m.boots+1
 	out.root = c.dir(m.root)
 	out.used = out.root.size()
@@ -40,13 +40,13 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 }
 
 // Restart ends the process that uses m, without a reboot. It returns the file system of the next
-// process, which has the same page cache: nothing is lost, and nothing is synced. The old Mem and
+// process, which has the same page cache: nothing is lost, and nothing is synced. The old FS and
 // its open files return ErrPowerFailure.
-func (m *Mem) Restart() *Mem {
+func (m *FS) Restart() *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.crashed = true
-	out := NewMem()
+	out := New()
 	out.root, out.capacity, out.used, out.now, out.boots = m.root, m.capacity, m.used, m.now, m.boots
 	return out
 }
@@ -54,7 +54,7 @@ func (m *Mem) Restart() *Mem {
 // DropCache empties the page cache, except for the writes that are still to be synced. Those whose
 // sync has failed are replaced by what the disk has, or by zeros. It returns the names of the files
 // whose content has changed.
-func (m *Mem) DropCache() (changed []string) {
+func (m *FS) DropCache() (changed []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.root.dropCache(".")
@@ -88,7 +88,7 @@ type crash struct {
 
 // unsafeNames lists the unsynced changes of names in the whole tree, without duplicates and in a
 // fixed order.
-func (m *Mem) unsafeNames() []*nameChange {
+func (m *FS) unsafeNames() []*nameChange {
 	var out []*nameChange
 	seen := map[*nameChange]bool{}
 	visited := map[*node]bool{}

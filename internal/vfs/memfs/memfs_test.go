@@ -1,4 +1,4 @@
-package vfs_test
+package memfs_test
 
 import (
 	"errors"
@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 	"github.com/highwater/highwater/internal/vfs/vfstest"
 )
 
 func TestConformance(t *testing.T) {
-	vfstest.Run(t, func(t *testing.T) vfs.FS { return vfs.NewMem() })
+	vfstest.Run(t, func(t *testing.T) vfs.FS { return memfs.New() })
 }
 
 func rng(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
@@ -38,19 +39,19 @@ func write(t *testing.T, m vfs.FS, name, content string, sync bool) {
 }
 
 // outcomes builds a file system and crashes it, 300 times, counting the results of look.
-func outcomes(t *testing.T, build func(m *vfs.Mem), look func(m *vfs.Mem) string) map[string]int {
+func outcomes(t *testing.T, build func(m *memfs.FS), look func(m *memfs.FS) string) map[string]int {
 	t.Helper()
 	seen := map[string]int{}
 	for seed := range uint64(300) {
-		m := vfs.NewMem()
+		m := memfs.New()
 		build(m)
 		seen[look(m.Crash(rng(seed)))]++
 	}
 	return seen
 }
 
-func look(name string) func(m *vfs.Mem) string {
-	return func(m *vfs.Mem) string {
+func look(name string) func(m *memfs.FS) string {
+	return func(m *memfs.FS) string {
 		b, err := m.ReadFile(name, 1<<20)
 		if errors.Is(err, fs.ErrNotExist) {
 			return "gone"
@@ -62,7 +63,7 @@ func look(name string) func(m *vfs.Mem) string {
 // TestCrashNames verifies that names survive after SyncDir. Without it, they may or may not
 // survive, and both should occur.
 func TestCrashNames(t *testing.T) {
-	safe := func(m *vfs.Mem) {
+	safe := func(m *memfs.FS) {
 		write(t, m, "a", "old", true)
 		if err := m.SyncDir("."); err != nil {
 			t.Fatal(err)
@@ -70,14 +71,14 @@ func TestCrashNames(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
-		build func(m *vfs.Mem)
+		build func(m *memfs.FS)
 		want  []string
 	}{
 		{"synced", safe, []string{"old"}},
-		{"created", func(m *vfs.Mem) { write(t, m, "a", "new", true) }, []string{"new", "gone"}},
-		{"removed", func(m *vfs.Mem) { safe(m); m.Remove("a") }, []string{"old", "gone"}},
-		{"replaced", func(m *vfs.Mem) { safe(m); write(t, m, "b", "new", true); m.Rename("b", "a") }, []string{"old", "new"}},
-		{"atomic", func(m *vfs.Mem) {
+		{"created", func(m *memfs.FS) { write(t, m, "a", "new", true) }, []string{"new", "gone"}},
+		{"removed", func(m *memfs.FS) { safe(m); m.Remove("a") }, []string{"old", "gone"}},
+		{"replaced", func(m *memfs.FS) { safe(m); write(t, m, "b", "new", true); m.Rename("b", "a") }, []string{"old", "new"}},
+		{"atomic", func(m *memfs.FS) {
 			safe(m)
 			if err := vfs.WriteFileAtomic(m, ".", "a", []byte("new")); err != nil {
 				t.Fatal(err)
@@ -106,12 +107,12 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	for cut := 0; ; cut++ {
 		finished := false
 		for seed := range uint64(50) {
-			m := vfs.NewMem()
+			m := memfs.New()
 			write(t, m, "a", "old", true)
 			m.SyncDir(".")
 			m.FailPowerAfter(cut)
 			err := vfs.WriteFileAtomic(m, ".", "a", []byte("new"))
-			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
+			if err != nil && !errors.Is(err, memfs.ErrPowerFailure) {
 				t.Fatal(err)
 			}
 			finished = err == nil
@@ -134,13 +135,13 @@ func TestCrashAtEveryOperation(t *testing.T) {
 // and the last write may be torn.
 func TestCrashData(t *testing.T) {
 	const block = 4096
-	seen := outcomes(t, func(m *vfs.Mem) {
+	seen := outcomes(t, func(m *memfs.FS) {
 		write(t, m, "a", strings.Repeat("s", block), true)
 		m.SyncDir(".")
 		f, _ := m.Open("a", vfs.ReadWrite)
 		f.WriteAt([]byte(strings.Repeat("1", block)), block)
 		f.WriteAt([]byte(strings.Repeat("2", block)), 2*block)
-	}, func(m *vfs.Mem) string {
+	}, func(m *memfs.FS) string {
 		b, err := m.ReadFile("a", 1<<20)
 		if err != nil || len(b) < block || strings.Trim(string(b[:block]), "s") != "" {
 			t.Fatalf("synced bytes are lost: %d bytes, %v", len(b), err)
@@ -174,7 +175,7 @@ func TestCrashData(t *testing.T) {
 
 func TestCrashIsReproducible(t *testing.T) {
 	state := func() string {
-		m := vfs.NewMem()
+		m := memfs.New()
 		for i := range 20 {
 			m.MkdirAll(fmt.Sprint("d", i%3))
 			write(t, m, fmt.Sprintf("d%d/f%d", i%3, i), strings.Repeat("x", 3000), i%2 == 0)
@@ -196,13 +197,13 @@ func TestCrashIsReproducible(t *testing.T) {
 }
 
 func TestOldHandlesAfterCrash(t *testing.T) {
-	m := vfs.NewMem()
+	m := memfs.New()
 	f, _ := m.Create("a")
 	m.Crash(rng(1))
-	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, vfs.ErrPowerFailure) {
+	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, memfs.ErrPowerFailure) {
 		t.Fatal(err)
 	}
-	if _, err := m.Create("b"); !errors.Is(err, vfs.ErrPowerFailure) {
+	if _, err := m.Create("b"); !errors.Is(err, memfs.ErrPowerFailure) {
 		t.Fatal(err)
 	}
 }
@@ -210,10 +211,10 @@ func TestOldHandlesAfterCrash(t *testing.T) {
 // TestFailedSync tests the behaviour known as fsyncgate. After a failed Sync, programs can still
 // read the data and the next Sync succeeds, but a power failure loses the data.
 func TestFailedSync(t *testing.T) {
-	m := vfs.NewMem()
+	m := memfs.New()
 	f, _ := m.Create("a")
 	m.SyncDir(".")
-	m.SetFault(vfs.FailNth(1, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpSync }))
+	m.SetFault(memfs.FailNth(1, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpSync }))
 	f.WriteAt([]byte("data"), 0)
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
@@ -230,8 +231,8 @@ func TestFailedSync(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	m := vfs.NewMem()
-	m.SetFault(vfs.FailNth(2, syscall.EIO, func(op vfs.Op) bool { return op.Kind == vfs.OpWrite && op.Name == "a" }))
+	m := memfs.New()
+	m.SetFault(memfs.FailNth(2, syscall.EIO, func(op memfs.Op) bool { return op.Kind == memfs.OpWrite && op.Name == "a" }))
 	f, _ := m.Create("a")
 	if _, err := f.WriteAt([]byte("1"), 0); err != nil {
 		t.Fatal(err)
@@ -264,8 +265,8 @@ func TestFaults(t *testing.T) {
 // before, and nothing outside of it. A SyncAll that fails loses the unsynced data in files. One
 // that isn't supported does nothing.
 func TestSyncAll(t *testing.T) {
-	build := func(fault error) func(m *vfs.Mem) {
-		return func(m *vfs.Mem) {
+	build := func(fault error) func(m *memfs.FS) {
+		return func(m *memfs.FS) {
 			m.MkdirAll("d/p")
 			m.MkdirAll("d/q")
 			m.SyncDir(".")
@@ -283,14 +284,14 @@ func TestSyncAll(t *testing.T) {
 			f, _ := m.Open("d/p/cut", vfs.ReadWrite)
 			f.Truncate(1)
 			if fault != nil {
-				m.SetFault(vfs.FailNth(1, fault, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncAll }))
+				m.SetFault(memfs.FailNth(1, fault, func(op memfs.Op) bool { return op.Kind == memfs.OpSyncAll }))
 			}
 			if err := s.SyncAll(); !errors.Is(err, fault) {
 				t.Fatal(err)
 			}
 		}
 	}
-	names := func(m *vfs.Mem) string {
+	names := func(m *memfs.FS) string {
 		return look("d/moved")(m) + " " + look("d/p/cut")(m) + " " + look("d/p/moved")(m) + " " + look("d/q/moved")(m) + " " + look("d/p/gone")(m)
 	}
 	if got := outcomes(t, build(nil), names); len(got) != 1 || got["twice x gone gone gone"] != 300 {
@@ -308,7 +309,7 @@ func TestSyncAll(t *testing.T) {
 }
 
 func TestClock(t *testing.T) {
-	m, now := vfs.NewMem(), time.Unix(1000, 0)
+	m, now := memfs.New(), time.Unix(1000, 0)
 	m.SetClock(func() time.Time { return now })
 	m = m.Crash(rng(1))
 	file, err := m.Create("a")

@@ -1,4 +1,4 @@
-package vfs
+package memfs
 
 import (
 	"errors"
@@ -13,18 +13,21 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/inmem"
 )
 
-// Mem is an in-memory file system that can simulate a power failure. For each file, it keeps the
+// FS is an in-memory file system that can simulate a power failure. For each file, it keeps the
 // current content, the durable content, and the sequence of writes since the last Sync. For each
 // directory, it keeps the current names, the durable names, and the changes since the last SyncDir.
 // From these, Crash (crash.go) derives one of the states that a disk may be in after a power
 // failure.
 //
-// Every call counts as an operation. Before each operation, Mem calls the function passed to
+// Every call counts as an operation. Before each operation, FS calls the function passed to
 // SetFault, which may make the operation fail. This allows a test to simulate a power failure after
 // every single operation of a run.
-type Mem struct {
+type FS struct {
 	mu       sync.Mutex
 	root     *node
 	ops      int64
@@ -33,7 +36,7 @@ type Mem struct {
 	used     int64
 	locks    map[*node]bool
 	crashed  bool
-	boots    int              // the number of crashes that have led to this Mem
+	boots    int              // the number of crashes that have led to this FS
 	now      func() time.Time // may be nil
 }
 
@@ -109,9 +112,9 @@ type nameChange struct {
 	done             bool // already applied to safe
 }
 
-// NewMem returns an empty file system.
-func NewMem() *Mem {
-	return &Mem{root: newDir(), locks: map[*node]bool{}}
+// New returns an empty file system.
+func New() *FS {
+	return &FS{root: newDir(), locks: map[*node]bool{}}
 }
 
 func newDir() *node {
@@ -121,7 +124,7 @@ func newDir() *node {
 // SetFault installs f, which is called before every operation and may make it fail. If f fails a
 // Sync, the unsynced data is silently lost: the next Sync succeeds, as on Linux. If f is nil, no
 // operation fails.
-func (m *Mem) SetFault(f func(Op) error) {
+func (m *FS) SetFault(f func(Op) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fault = f
@@ -129,7 +132,7 @@ func (m *Mem) SetFault(f func(Op) error) {
 
 // SetCapacity limits the total size of all files. A write beyond the limit is truncated and fails
 // with ENOSPC. 0 means no limit.
-func (m *Mem) SetCapacity(bytes int64) {
+func (m *FS) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = bytes
@@ -137,20 +140,20 @@ func (m *Mem) SetCapacity(bytes int64) {
 
 // SetClock gives a modification time to each file that is created or changed from now on. Without a
 // clock, only SetModTime does.
-func (m *Mem) SetClock(now func() time.Time) {
+func (m *FS) SetClock(now func() time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.now = now
 }
 
-func (m *Mem) touch(n *node) {
+func (m *FS) touch(n *node) {
 	if m.now != nil {
 		n.mod = m.now().Round(0) // a file has no monotonic time
 	}
 }
 
 // Ops returns the number of operations so far.
-func (m *Mem) Ops() int64 {
+func (m *FS) Ops() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ops
@@ -158,7 +161,7 @@ func (m *Mem) Ops() int64 {
 
 // FailPowerAfter lets n more modifying operations succeed and then fails every operation with
 // ErrPowerFailure, replacing the function installed by SetFault.
-func (m *Mem) FailPowerAfter(n int) {
+func (m *FS) FailPowerAfter(n int) {
 	left, cut := n, false
 	m.SetFault(func(op Op) error {
 		if cut || op.Kind.Changes() && left == 0 {
@@ -188,7 +191,7 @@ func FailNth(n int, err error, match func(Op) bool) func(Op) error {
 }
 
 // FlipBit flips one bit of a file, also in its durable content, to simulate a bad disk.
-func (m *Mem) FlipBit(name string, bit int64) error {
+func (m *FS) FlipBit(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.find(name)
@@ -206,7 +209,7 @@ func (m *Mem) FlipBit(name string, bit int64) error {
 // disk writes that sector again. The sector gets the content of junk, whose length is its size.
 // Tear returns the destroyed range of synced bytes, which is empty if the sync ended between two
 // sectors. Call Crash next.
-func (m *Mem) Tear(name string, junk []byte) (from, to int64, _ error) {
+func (m *FS) Tear(name string, junk []byte) (from, to int64, _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.find(name)
@@ -233,7 +236,7 @@ func (m *Mem) Tear(name string, junk []byte) (from, to int64, _ error) {
 }
 
 // op counts an operation and calls the function installed by SetFault. The caller must hold mu.
-func (m *Mem) op(kind OpKind, name string) error {
+func (m *FS) op(kind OpKind, name string) error {
 	if m.crashed {
 		return fmt.Errorf("%s %s: %w", kind, name, ErrPowerFailure)
 	}
@@ -244,29 +247,12 @@ func (m *Mem) op(kind OpKind, name string) error {
 	return nil
 }
 
-// clean returns the shortest form of a name, without a leading slash. That of the root is "".
-func clean(name string) string {
-	name = path.Clean(name)
-	if strings.HasPrefix(name, ".") {
-		name = path.Clean("/" + name)
-	}
-	return strings.TrimPrefix(name, "/")
-}
-
-func split(name string) []string {
-	name = clean(name)
-	if name == "" {
-		return nil
-	}
-	return strings.Split(name, "/")
-}
-
 func pathError(op OpKind, name string, err error) error {
 	return &fs.PathError{Op: op.String(), Path: name, Err: err}
 }
 
 // find returns the node with the given name.
-func (m *Mem) find(name string) (*node, error) { return m.root.descend(clean(name)) }
+func (m *FS) find(name string) (*node, error) { return m.root.descend(inmem.Clean(name)) }
 
 // descend follows a clean name, which may end with a slash.
 func (n *node) descend(name string) (*node, error) {
@@ -285,8 +271,8 @@ func (n *node) descend(name string) (*node, error) {
 }
 
 // parent returns the directory containing name, and the last element of name.
-func (m *Mem) parent(name string) (dir *node, base string, err error) {
-	above, base := path.Split(clean(name))
+func (m *FS) parent(name string) (dir *node, base string, err error) {
+	above, base := path.Split(inmem.Clean(name))
 	if base == "" {
 		return nil, "", fs.ErrInvalid
 	}
@@ -308,7 +294,7 @@ func (d *node) link(name string, n *node) {
 }
 
 // Open opens an existing file.
-func (m *Mem) Open(name string, mode Mode) (File, error) {
+func (m *FS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpOpen, name); err != nil {
@@ -322,11 +308,11 @@ func (m *Mem) Open(name string, mode Mode) (File, error) {
 		return nil, pathError(OpOpen, name, err)
 	}
 	n.handles++
-	return &memFile{m: m, n: n, name: name, mode: mode}, nil
+	return &file{m: m, n: n, name: name, mode: mode}, nil
 }
 
 // Create creates a file.
-func (m *Mem) Create(name string) (File, error) {
+func (m *FS) Create(name string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpCreate, name); err != nil {
@@ -342,11 +328,11 @@ func (m *Mem) Create(name string) (File, error) {
 	n := &node{handles: 1}
 	m.touch(n)
 	dir.link(base, n)
-	return &memFile{m: m, n: n, name: name, mode: ReadWrite}, nil
+	return &file{m: m, n: n, name: name, mode: vfs.ReadWrite}, nil
 }
 
 // ReadFile returns a whole file of at most max bytes.
-func (m *Mem) ReadFile(name string, max int64) ([]byte, error) {
+func (m *FS) ReadFile(name string, max int64) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpRead, name); err != nil {
@@ -357,7 +343,7 @@ func (m *Mem) ReadFile(name string, max int64) ([]byte, error) {
 	case err == nil && n.dir:
 		err = syscall.EISDIR
 	case err == nil && int64(len(n.data)) > max:
-		return nil, TooLarge(name, int64(len(n.data)), max)
+		return nil, vfs.TooLarge(name, int64(len(n.data)), max)
 	}
 	if err != nil {
 		return nil, pathError(OpRead, name, err)
@@ -366,7 +352,7 @@ func (m *Mem) ReadFile(name string, max int64) ([]byte, error) {
 }
 
 // List returns the entries of a directory, sorted.
-func (m *Mem) List(dir string) ([]fs.DirEntry, error) {
+func (m *FS) List(dir string) ([]fs.DirEntry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpList, dir); err != nil {
@@ -379,18 +365,18 @@ func (m *Mem) List(dir string) ([]fs.DirEntry, error) {
 	if err != nil {
 		return nil, pathError(OpList, dir, err)
 	}
-	infos := make([]memInfo, len(n.names))
+	infos := make([]inmem.Info, len(n.names))
 	out := slices.Grow([]fs.DirEntry(nil), len(infos))
 	for i, name := range sortedKeys(n.names) {
 		c := n.names[name]
-		infos[i] = memInfo{name: name, size: int64(len(c.data)), dir: c.dir, mod: c.mod}
+		infos[i] = inmem.NewInfo(name, int64(len(c.data)), c.dir, c.mod)
 		out = append(out, &infos[i])
 	}
 	return out, nil
 }
 
 // Stat describes a file or directory.
-func (m *Mem) Stat(name string) (fs.FileInfo, error) {
+func (m *FS) Stat(name string) (fs.FileInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpStat, name); err != nil {
@@ -400,17 +386,17 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, pathError(OpStat, name, err)
 	}
-	return memInfo{name: path.Base(name), size: int64(len(n.data)), dir: n.dir, mod: n.mod}, nil
+	return inmem.NewInfo(path.Base(name), int64(len(n.data)), n.dir, n.mod), nil
 }
 
-// LinkTarget returns "", because a Mem has no symbolic links.
-func (m *Mem) LinkTarget(string) string { return "" }
+// LinkTarget returns "", because a FS has no symbolic links.
+func (m *FS) LinkTarget(string) string { return "" }
 
 // FileID returns the name, which is the only path to a file.
-func (m *Mem) FileID(name string) (string, error) { return path.Clean(name), nil }
+func (m *FS) FileID(name string) (string, error) { return path.Clean(name), nil }
 
 // SetModTime sets the modification time. The time survives a power failure if the file's name does.
-func (m *Mem) SetModTime(name string, t time.Time) error {
+func (m *FS) SetModTime(name string, t time.Time) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpSetModTime, name); err != nil {
@@ -425,7 +411,7 @@ func (m *Mem) SetModTime(name string, t time.Time) error {
 }
 
 // Mkdir creates one directory.
-func (m *Mem) Mkdir(name string) error {
+func (m *FS) Mkdir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpMkdir, name); err != nil {
@@ -443,14 +429,14 @@ func (m *Mem) Mkdir(name string) error {
 }
 
 // MkdirAll creates a directory and its parents.
-func (m *Mem) MkdirAll(name string) error {
+func (m *FS) MkdirAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpMkdir, name); err != nil {
 		return err
 	}
 	n := m.root
-	for _, part := range split(name) {
+	for _, part := range inmem.Split(name) {
 		c := n.names[part]
 		if c == nil {
 			c = newDir()
@@ -465,7 +451,7 @@ func (m *Mem) MkdirAll(name string) error {
 
 // Rename moves a file or directory, replacing an existing file or empty directory with the new
 // name.
-func (m *Mem) Rename(oldName, newName string) error {
+func (m *FS) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpRename, oldName); err != nil {
@@ -505,7 +491,7 @@ func (m *Mem) Rename(oldName, newName string) error {
 }
 
 // Remove removes a file or an empty directory.
-func (m *Mem) Remove(name string) error {
+func (m *FS) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpRemove, name); err != nil {
@@ -526,14 +512,14 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-func (m *Mem) unlink(dir *node, base string, n *node) {
+func (m *FS) unlink(dir *node, base string, n *node) {
 	delete(dir.names, base)
 	m.used -= int64(len(n.data))
 	dir.note(&nameChange{from: dir, fromName: base, what: n})
 }
 
 // RemoveAll removes a tree, from the leaves up. Each removal counts as a separate operation.
-func (m *Mem) RemoveAll(name string) error {
+func (m *FS) RemoveAll(name string) error {
 	m.mu.Lock()
 	dir, base, err := m.parent(name)
 	var n *node
@@ -563,7 +549,7 @@ func (m *Mem) RemoveAll(name string) error {
 }
 
 // SyncDir makes the names in dir durable.
-func (m *Mem) SyncDir(dir string) error {
+func (m *FS) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpSyncDir, dir); err != nil {
@@ -595,7 +581,7 @@ func (c *nameChange) apply() {
 }
 
 // OpenSyncer returns a Syncer for a directory.
-func (m *Mem) OpenSyncer(dir string) (Syncer, error) {
+func (m *FS) OpenSyncer(dir string) (vfs.Syncer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpOpen, dir); err != nil {
@@ -608,11 +594,11 @@ func (m *Mem) OpenSyncer(dir string) (Syncer, error) {
 	if err != nil {
 		return nil, pathError(OpOpen, dir, err)
 	}
-	return &memSyncer{m, n, dir}, nil
+	return &syncer{m, n, dir}, nil
 }
 
-type memSyncer struct {
-	m    *Mem
+type syncer struct {
+	m    *FS
 	dir  *node
 	name string
 }
@@ -620,7 +606,7 @@ type memSyncer struct {
 // SyncAll makes everything below the directory durable, but nothing else, although Linux syncs the
 // whole disk. If it fails because of a fault, the unsynced data in files is silently lost, as with
 // Sync.
-func (s *memSyncer) SyncAll() error {
+func (s *syncer) SyncAll() error {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.dir == nil {
@@ -634,9 +620,9 @@ func (s *memSyncer) SyncAll() error {
 	return err
 }
 
-func (s *memSyncer) BootID() string { return fmt.Sprintf("%08d\n", s.m.boots) }
+func (s *syncer) BootID() string { return fmt.Sprintf("%08d\n", s.m.boots) }
 
-func (s *memSyncer) Close() error {
+func (s *syncer) Close() error {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.dir == nil {
@@ -689,7 +675,7 @@ func (n *node) settleNames() {
 }
 
 // Lock takes an exclusive lock.
-func (m *Mem) Lock(name string) (Unlocker, error) {
+func (m *FS) Lock(name string) (vfs.Unlocker, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpLock, name); err != nil {
@@ -700,36 +686,17 @@ func (m *Mem) Lock(name string) (Unlocker, error) {
 		return nil, pathError(OpLock, name, err)
 	}
 	if m.locks[dir.names[base]] {
-		return nil, fmt.Errorf("lock %s: %w", name, ErrLocked)
+		return nil, fmt.Errorf("lock %s: %w", name, vfs.ErrLocked)
 	}
 	if dir.names[base] == nil {
 		dir.link(base, &node{})
 	}
 	key := dir.names[base] // a new file of the same name has its own lock
-	m.locks[key] = true
-	return &heldLock[*node]{&m.mu, m.locks, key}, nil
-}
-
-// heldLock is a lock on a file of an in-memory file system.
-type heldLock[K comparable] struct {
-	mu   *sync.Mutex // guards held
-	held map[K]bool  // nil after Unlock
-	key  K
-}
-
-func (l *heldLock[K]) Unlock() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.held == nil {
-		return fs.ErrClosed
-	}
-	delete(l.held, l.key)
-	l.held = nil
-	return nil
+	return inmem.Hold(&m.mu, m.locks, key), nil
 }
 
 // Space returns the capacity and the free space.
-func (m *Mem) Space(dir string) (total, free int64, err error) {
+func (m *FS) Space(dir string) (total, free int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.op(OpStat, dir); err != nil {
@@ -745,55 +712,33 @@ func (m *Mem) Space(dir string) (total, free int64, err error) {
 	return total, max(total-m.used, 0), nil
 }
 
-type memInfo struct {
-	name string
-	size int64
-	dir  bool
-	mod  time.Time
-}
-
-func (i memInfo) Name() string   { return i.name }
-func (i memInfo) String() string { return i.name }
-func (i memInfo) Size() int64    { return i.size }
-func (i memInfo) Mode() fs.FileMode {
-	if i.dir {
-		return fs.ModeDir | 0o755
-	}
-	return 0o644
-}
-func (i memInfo) ModTime() time.Time         { return i.mod }
-func (i memInfo) IsDir() bool                { return i.dir }
-func (i memInfo) Sys() any                   { return nil }
-func (i memInfo) Type() fs.FileMode          { return i.Mode().Type() }
-func (i memInfo) Info() (fs.FileInfo, error) { return i, nil }
-
-type memFile struct {
-	m      *Mem
+type file struct {
+	m      *FS
 	n      *node
 	name   string
-	mode   Mode
+	mode   vfs.Mode
 	closed bool
 }
 
 // begin counts an operation on an open file.
-func (f *memFile) begin(kind OpKind) error {
+func (f *file) begin(kind OpKind) error {
 	if f.closed {
 		return pathError(kind, f.name, fs.ErrClosed)
 	}
 	if err := f.m.op(kind, f.name); err != nil {
 		return err
 	}
-	if kind.Changes() && kind != OpSync && f.mode != ReadWrite {
+	if kind.Changes() && kind != OpSync && f.mode != vfs.ReadWrite {
 		return pathError(kind, f.name, syscall.EBADF)
 	}
 	return nil
 }
 
-func (f *memFile) Name() string { return f.name }
+func (f *file) Name() string { return f.name }
 
-func (f *memFile) Fd() (uintptr, bool) { return 0, false }
+func (f *file) Fd() (uintptr, bool) { return 0, false }
 
-func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
+func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpRead); err != nil {
@@ -815,7 +760,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
+func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpWrite); err != nil {
@@ -846,7 +791,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 // setSize changes the current size and the modification time. New bytes are zero.
-func (f *memFile) setSize(size int64) {
+func (f *file) setSize(size int64) {
 	f.m.used += size - int64(len(f.n.data))
 	f.n.data = resize(f.n.data, size)
 	f.m.touch(f.n)
@@ -865,7 +810,7 @@ func resize(b []byte, size int64) []byte {
 	return grown
 }
 
-func (f *memFile) Truncate(size int64) error {
+func (f *file) Truncate(size int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpTruncate); err != nil {
@@ -879,7 +824,7 @@ func (f *memFile) Truncate(size int64) error {
 	return nil
 }
 
-func (f *memFile) Allocate(size int64) error {
+func (f *file) Allocate(size int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpAllocate); err != nil {
@@ -897,7 +842,7 @@ func (f *memFile) Allocate(size int64) error {
 	return nil
 }
 
-func (f *memFile) Sync() error {
+func (f *file) Sync() error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpSync); err != nil {
@@ -921,7 +866,7 @@ func (c *change) apply(image []byte) []byte {
 	return image
 }
 
-func (f *memFile) Size() (int64, error) {
+func (f *file) Size() (int64, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpStat); err != nil {
@@ -930,7 +875,7 @@ func (f *memFile) Size() (int64, error) {
 	return int64(len(f.n.data)), nil
 }
 
-func (f *memFile) Close() error {
+func (f *file) Close() error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if f.closed {
