@@ -2,6 +2,7 @@ package arch
 
 import (
 	"go/build/constraint"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -75,6 +76,43 @@ func TestSubjects(t *testing.T) {
 				t.Errorf("%s may import %s, but %s is not below %s", r.path, from, other, subject)
 			}
 		}
+	}
+}
+
+// TestTreeOnPage tests that the architecture's map has every folder, above those that it may
+// import.
+func TestTreeOnPage(t *testing.T) {
+	_, page, _ := strings.Cut(read(t, "docs/ARCHITECTURE.md"), "```text\n")
+	page, _, _ = strings.Cut(page, "```")
+	var listed []string
+	for line := range strings.Lines(page) {
+		folders, _, _ := strings.Cut(line, "  ")
+		listed = append(listed, strings.Fields(folders)...)
+	}
+	for _, folder := range slices.Concat(slices.Sorted(maps.Keys(subjects)), strings.Fields(base)) {
+		at := slices.Index(listed, folder)
+		if at < 0 && folder != "base" {
+			t.Errorf("the tree in docs/ARCHITECTURE.md lacks %s", folder)
+		}
+		for _, above := range listed[:max(at, 0)] {
+			if mayUse(folder, above) {
+				t.Errorf("the tree in docs/ARCHITECTURE.md has %s above %s, which may import it", above, folder)
+			}
+		}
+	}
+}
+
+// TestNoTwins tests that a package's name alone says which one is meant, as in a stack trace.
+func TestNoTwins(t *testing.T) {
+	first := map[string]string{}
+	for _, l := range ours(t) {
+		if l.Name == "main" || !strings.HasPrefix(l.path(), "internal/") {
+			continue
+		}
+		if other, taken := first[l.Name]; taken {
+			t.Errorf("%s and %s have the same name", other, l.path())
+		}
+		first[l.Name] = l.path()
 	}
 }
 
