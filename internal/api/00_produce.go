@@ -332,7 +332,7 @@ func (c *produceCall) needsConversionTurn(records []byte) bool {
 		return false
 	}
 	usual := c.broker.UsualUnpacked
-	return b.Codec() != codec.None || usual > 0 && len(records) > usual
+	return b.Codec() != codec.None || (usual > 0 && len(records) > usual)
 }
 
 // refused adds the log start offset to the response and returns err. Kafka includes the log start

@@ -36,7 +36,7 @@ func TestSequenceNumbersWrap(t *testing.T) {
 		t.Helper()
 		before := w.end("a")
 		p := w.take(9, producerBatch(t, id, sequence, false, make([]string, records)...))
-		if p.BaseOffset != want || code == nil && p.ErrorCode != 0 || code != nil && p.ErrorCode != code.Code {
+		if p.BaseOffset != want || (code == nil && p.ErrorCode != 0) || (code != nil && p.ErrorCode != code.Code) {
 			t.Errorf("producer %d, sequence %d, %d records: %+v, want offset %d and %v", id, sequence, records, p, want, code)
 		}
 		if end := w.end("a"); end != max(before, want+int64(records)) {

@@ -60,11 +60,11 @@ func TestProduceVersions(t *testing.T) {
 			}
 			n := int64(v-3)*2 + map[int16]int64{1: 0, -1: 1}[acks]
 			for i, p := range resp.Topics[0].Partitions {
-				if p.ErrorCode != 0 || p.Partition != int32(i) || p.BaseOffset != n*int64(2-i) || p.LogAppendTime != -1 || v >= 5 && p.LogStartOffset != 0 || p.ErrorMessage != nil {
+				if p.ErrorCode != 0 || p.Partition != int32(i) || p.BaseOffset != n*int64(2-i) || p.LogAppendTime != -1 || (v >= 5 && p.LogStartOffset != 0) || p.ErrorMessage != nil {
 					t.Errorf("version %d, acks %d: %+v", v, acks, p)
 				}
 			}
-			if v >= 13 && resp.Topics[0].TopicID != topicID(1) || v < 13 && resp.Topics[0].Topic != "a" {
+			if (v >= 13 && resp.Topics[0].TopicID != topicID(1)) || (v < 13 && resp.Topics[0].Topic != "a") {
 				t.Errorf("version %d: topic %q %x", v, resp.Topics[0].Topic, resp.Topics[0].TopicID)
 			}
 		}

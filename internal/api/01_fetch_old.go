@@ -246,7 +246,7 @@ func (v *conversion) addBatches(buf []byte) (rest []byte, err error) {
 			return buf, err
 		}
 		buf, v.read = rest, v.read+len(b)
-		v.next, v.full = b.NextOffset(), !all || len(v.Bytes) > 0 && v.read >= v.space
+		v.next, v.full = b.NextOffset(), !all || (len(v.Bytes) > 0 && v.read >= v.space)
 	}
 	return nil, nil
 }

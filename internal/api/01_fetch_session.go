@@ -547,7 +547,7 @@ func ascending(ps []SessionPartition) bool {
 				order = 1
 			}
 		}
-		if order > 0 || order == 0 && a.Partition >= b.Partition {
+		if order > 0 || (order == 0 && a.Partition >= b.Partition) {
 			return false
 		}
 	}

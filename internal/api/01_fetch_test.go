@@ -419,7 +419,7 @@ func TestFetchSessionRandom(t *testing.T) {
 			var parts []from
 			for i := range int32(partitions) {
 				known, in := inSession[i]
-				if offset := int64(len(got[i])); in && known != offset || !in && rng.IntN(3) == 0 {
+				if offset := int64(len(got[i])); (in && known != offset) || (!in && rng.IntN(3) == 0) {
 					parts = append(parts, from{1, "a", i, offset, int32(50 + rng.IntN(300))})
 					inSession[i] = offset
 				}

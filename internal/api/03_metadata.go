@@ -47,7 +47,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 		}
 		return describeTopic(image, listener, t, ops, r.Version)
 	}
-	if req.Topics == nil || r.Version == 0 && len(req.Topics) == 0 {
+	if req.Topics == nil || (r.Version == 0 && len(req.Topics) == 0) {
 		for t := range image.Topics() {
 			if b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
 				resp.Topics = append(resp.Topics, describe(t))

@@ -144,7 +144,7 @@ func (g *Groups) fetchedOffsets(r *rpc.Request, version int16, asked *kmsg.Offse
 	if f.all {
 		image := g.Broker.Image()
 		out.Topics = slices.DeleteFunc(out.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
-			return !g.mayTopic(r, kmsg.ACLOperationDescribe, t.Topic) || version >= 10 && image.Topic(t.Topic) == nil
+			return !g.mayTopic(r, kmsg.ACLOperationDescribe, t.Topic) || (version >= 10 && image.Topic(t.Topic) == nil)
 		})
 		for i := range out.Topics {
 			if t := image.Topic(out.Topics[i].Topic); t != nil {

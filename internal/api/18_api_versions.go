@@ -124,7 +124,7 @@ func (a *APIVersions) check(r *rpc.Request) error {
 func softwareName(s []byte) bool {
 	for i, c := range s {
 		switch {
-		case c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9':
+		case (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9'):
 		case (c == '-' || c == '.') && i > 0 && i < len(s)-1:
 		default:
 			return false

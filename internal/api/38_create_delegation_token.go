@@ -45,8 +45,8 @@ func (a Authorize) guardTokens(h rpc.Handler) rpc.Handler {
 // token. Otherwise a stolen token could be used to get new ones forever.
 func checkTokenClient(r *rpc.Request) error {
 	c := r.Conn
-	anonymous := c.Protocol == "PLAINTEXT" || c.Protocol == "SSL" && c.Principal == rpc.Anonymous
-	if c.Token || anonymous && !r.Forwarded {
+	anonymous := c.Protocol == "PLAINTEXT" || (c.Protocol == "SSL" && c.Principal == rpc.Anonymous)
+	if c.Token || (anonymous && !r.Forwarded) {
 		return kerr.DelegationTokenRequestNotAllowed
 	}
 	return nil

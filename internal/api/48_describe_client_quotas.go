@@ -116,7 +116,7 @@ func (f *quotaFilter) matches(q *metadata.ClientQuota) bool {
 		case !ok:
 			continue
 		case p.any:
-		case (p.name == nil) != (e.Name == nil) || p.name != nil && *p.name != *e.Name:
+		case (p.name == nil) != (e.Name == nil) || (p.name != nil && *p.name != *e.Name):
 			return false
 		}
 		found++

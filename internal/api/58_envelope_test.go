@@ -102,7 +102,7 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 			}
 			finish(r, p)
 			resp := answer(t, r, kmsg.NewPtrCreateTopicsResponse())
-			if len(resp.Topics) != 2 || resp.Topics[1].Topic != "two" || resp.Topics[1].ErrorCode != 0 || v >= 5 && resp.Topics[1].NumPartitions != 3 {
+			if len(resp.Topics) != 2 || resp.Topics[1].Topic != "two" || resp.Topics[1].ErrorCode != 0 || (v >= 5 && resp.Topics[1].NumPartitions != 3) {
 				t.Errorf("version %d: %+v", v, resp)
 			}
 			got := c.decided[len(c.decided)-1].(*kmsg.CreateTopicsRequest)

@@ -78,7 +78,7 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 		resp.ControllerID = b.anyBroker(b.alive(image))
 		for n := range image.Brokers() {
 			e, ok := n.Endpoint(r.Conn.Listener)
-			if !ok || n.Fenced && !req.IncludeFencedBrokers {
+			if !ok || (n.Fenced && !req.IncludeFencedBrokers) {
 				continue
 			}
 			resp.Brokers = append(resp.Brokers, clusterNode(int32(n.ID), e, n.Rack, n.Fenced))

@@ -21,7 +21,7 @@ func TestSignsOfLife(t *testing.T) {
 		var got []liveness.Kind
 		w.Observe = func(e liveness.Event) {
 			got = append(got, e.Kind)
-			if e.Conn != w.conn.ID || e.Kind != liveness.Closed && (e.Node != 2 || e.Epoch != 102) {
+			if e.Conn != w.conn.ID || (e.Kind != liveness.Closed && (e.Node != 2 || e.Epoch != 102)) {
 				t.Errorf("event %+v", e)
 			}
 		}

@@ -138,7 +138,7 @@ func TestMetadataOffline(t *testing.T) {
 		if v == 0 {
 			replicas, errorCode = []int32{1}, kerr.ReplicaNotAvailable.Code
 		}
-		if !slices.Equal(p.Replicas, replicas) || !slices.Equal(p.ISR, replicas) || p.ErrorCode != errorCode || p.Leader != 1 || v >= 5 && !slices.Equal(p.OfflineReplicas, []int32{2, 3}) {
+		if !slices.Equal(p.Replicas, replicas) || !slices.Equal(p.ISR, replicas) || p.ErrorCode != errorCode || p.Leader != 1 || (v >= 5 && !slices.Equal(p.OfflineReplicas, []int32{2, 3})) {
 			t.Errorf("version %d: %+v", v, p)
 		}
 	}
@@ -161,7 +161,7 @@ func TestMetadataCreatesTopics(t *testing.T) {
 	var created []string
 	w.AutoCreate = func(_ *rpc.Request, names []string) { created = append(created, names...) }
 	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
-		return a.Operation != kmsg.ACLOperationCreate || a.Type == kmsg.ACLResourceTypeTopic && a.Name != "forbidden"
+		return a.Operation != kmsg.ACLOperationCreate || (a.Type == kmsg.ACLResourceTypeTopic && a.Name != "forbidden")
 	}
 	f := func(version int16, allow bool, want string, topics ...string) {
 		t.Helper()
@@ -250,7 +250,7 @@ func TestListOffsets(t *testing.T) {
 		f(v, []a{{0, unsettled, -1, -1}}, q{"b", 0, -1})
 		for ts, since := range map[int64]int16{replica.MaxTimestamp: 7, replica.EarliestLocalTimestamp: 8, replica.LatestTieredTimestamp: 9, replica.EarliestPendingUpload: 11, -7: 99} {
 			got := ask(v, q{"a", 0, ts})[0]
-			if refused := got.code == kerr.UnsupportedVersion.Code; refused != (v < since) || got.code != 0 && !refused {
+			if refused := got.code == kerr.UnsupportedVersion.Code; refused != (v < since) || (got.code != 0 && !refused) {
 				t.Errorf("version %d, timestamp %d: %+v", v, ts, got)
 			}
 		}

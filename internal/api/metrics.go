@@ -141,7 +141,7 @@ func countForwarded(r *rpc.Request, body []byte) {
 // countErrors counts every field named ErrorCode in a response, at any depth.
 func countErrors(r *rpc.Request, resp kmsg.Response) {
 	v := reflect.Indirect(reflect.ValueOf(resp))
-	if r.Meter == nil && r.Notes == nil || v.Kind() != reflect.Struct {
+	if (r.Meter == nil && r.Notes == nil) || v.Kind() != reflect.Struct {
 		return
 	}
 	fields, ok := errorFieldsByType.Load(v.Type())

@@ -184,7 +184,7 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	var body []byte
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
 		switch {
-		case b.Replicas().Serving() || body == nil && b.Pair.State().Role == pair.Frozen:
+		case b.Replicas().Serving() || (body == nil && b.Pair.State().Role == pair.Frozen):
 			r.Body = c.Body
 			local(r)
 		case body != nil && b.HidesRefusal(r):
@@ -272,7 +272,7 @@ func (b *Broker) notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	case *kmsg.ListOffsetsRequest:
 		own = q.ReplicaID != -1 || wantsLocal(r)
 	case *kmsg.OffsetForLeaderEpochRequest:
-		own = r.Version >= 3 && q.ReplicaID >= 0 || wantsLocal(r)
+		own = (r.Version >= 3 && q.ReplicaID >= 0) || wantsLocal(r)
 	}
 	if own {
 		return local(r)

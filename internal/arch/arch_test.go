@@ -99,7 +99,7 @@ func (r *row) reach() map[string]bool {
 			parent, deep := strings.CutSuffix(n, "/...")
 			for i := range packages {
 				p := packages[i].path
-				if (p == n || deep && (p == parent || strings.HasPrefix(p, parent+"/"))) && !all[p] {
+				if (p == n || (deep && (p == parent || strings.HasPrefix(p, parent+"/")))) && !all[p] {
 					all[p] = true
 					add(packages[i].from)
 				}
@@ -227,7 +227,7 @@ func TestPurity(t *testing.T) {
 	seen := 0
 	for _, p := range l.ours {
 		r := find(p.path())
-		if r == nil || r.class != pure && r.class != deterministic {
+		if r == nil || (r.class != pure && r.class != deterministic) {
 			continue
 		}
 		if p.Error != nil {
@@ -311,7 +311,7 @@ func impurities(t *testing.T, p *listed, c class, path string, exports map[strin
 					say(n, "range over a map: sort the keys, or say in a comment with the words %q why the order reaches no result", orderMark)
 				}
 			case *ast.CallExpr:
-				if pkg, fn := callee(info, n); pkg == "slices" && strings.HasPrefix(fn, "Sorted") || pkg == "maps" && fn == "Collect" {
+				if pkg, fn := callee(info, n); (pkg == "slices" && strings.HasPrefix(fn, "Sorted")) || (pkg == "maps" && fn == "Collect") {
 					for _, a := range n.Args {
 						sorted[a] = true
 					}
@@ -360,7 +360,7 @@ func TestPurityFinds(t *testing.T) {
 			t.Fatal(err)
 		}
 		bad := impurities(t, &listed{ImportPath: "x", Dir: dir, GoFiles: []string{"x.go"}}, c, "x", l.exports)
-		if got := strings.Join(bad, "\n"); want == "" && got != "" || !strings.Contains(got, want) {
+		if got := strings.Join(bad, "\n"); (want == "" && got != "") || !strings.Contains(got, want) {
 			t.Errorf("%s\nfound %q, want %q", src, got, want)
 		}
 	}
@@ -496,7 +496,7 @@ func TestFileNames(t *testing.T) {
 		}
 		if dir == "internal/api" && base[0] >= '0' && base[0] <= '9' {
 			m := numbered.FindStringSubmatch(base)
-			if m == nil || api[m[1]] == "" || m[2] != api[m[1]] && !strings.HasPrefix(m[2], api[m[1]]+"_") {
+			if m == nil || api[m[1]] == "" || (m[2] != api[m[1]] && !strings.HasPrefix(m[2], api[m[1]]+"_")) {
 				t.Errorf("%s: want KEY_name.go or KEY_name_part.go as Kafka names the API, e.g. 19_%s.go", f, api["19"])
 			} else if _, err := os.Stat(filepath.Join(tree.Path("."), dir, m[1]+"_"+api[m[1]]+".go")); err != nil {
 				t.Errorf("%s: there is no %s_%s.go, where one looks first", f, m[1], api[m[1]])

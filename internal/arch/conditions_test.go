@@ -48,11 +48,7 @@ func TestHiddenStatementsAreFound(t *testing.T) {
 // hiddenStatements returns the lines of the headers whose statement is not a question.
 func hiddenStatements(t *testing.T, source string) (lines []int) {
 	t.Helper()
-	positions := token.NewFileSet()
-	file, err := parser.ParseFile(positions, "", source, parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
+	positions, file := parse(t, source)
 	ast.Inspect(file, func(n ast.Node) bool {
 		if s, ok := n.(*ast.IfStmt); ok && s.Init != nil && !checksResult(s) {
 			lines = append(lines, positions.Position(s.Pos()).Line)
@@ -93,4 +89,62 @@ func readsVariable(e ast.Expr, name string) (found bool) {
 		return true
 	})
 	return found
+}
+
+// TestBrackets finds an && inside an || without brackets. Go knows which binds more tightly, but a
+// reader who checks a decision about data should not have to.
+func TestBrackets(t *testing.T) {
+	for _, f := range files(t) {
+		if filepath.Ext(f) != ".go" {
+			continue
+		}
+		for _, line := range bareAnds(t, read(t, f)) {
+			t.Errorf("%s:%d: put brackets around the && inside the ||, or give it a name", f, line)
+		}
+	}
+}
+
+func TestBareAndsAreFound(t *testing.T) {
+	f := func(condition string, want int) {
+		t.Helper()
+		if got := bareAnds(t, "package p\nvar v = "+condition); len(got) != want {
+			t.Errorf("%s: found %d, want %d", condition, len(got), want)
+		}
+	}
+	f("a || b || c", 0)
+	f("a && (b || c)", 0)
+	f("(a && b) || !(c && d)", 0)
+
+	f("a && b || c", 1)
+	f("a || b && c && d || e", 1)
+	f("a && b || c && d", 2)
+	f("f((a || b && c) && d)", 1)
+}
+
+// bareAnds returns the line of each && that is an operand of an ||.
+func bareAnds(t *testing.T, source string) (lines []int) {
+	t.Helper()
+	positions, file := parse(t, source)
+	for n := range ast.Preorder(file) {
+		or, ok := n.(*ast.BinaryExpr)
+		if !ok || or.Op != token.LOR {
+			continue
+		}
+		for _, operand := range []ast.Expr{or.X, or.Y} {
+			if and, ok := operand.(*ast.BinaryExpr); ok && and.Op == token.LAND {
+				lines = append(lines, positions.Position(and.OpPos).Line)
+			}
+		}
+	}
+	return lines
+}
+
+func parse(t *testing.T, source string) (*token.FileSet, *ast.File) {
+	t.Helper()
+	positions := token.NewFileSet()
+	file, err := parser.ParseFile(positions, "", source, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return positions, file
 }

@@ -16,7 +16,7 @@ import (
 func TestOneWayToWait(t *testing.T) {
 	for _, f := range files(t) {
 		r := find(filepath.Dir(f))
-		isTest := strings.HasSuffix(f, "_test.go") || r != nil && r.class == tool && r.path != "highwatertest"
+		isTest := strings.HasSuffix(f, "_test.go") || (r != nil && r.class == tool && r.path != "highwatertest")
 		if filepath.Ext(f) != ".go" || !isTest || strings.HasPrefix(f, "internal/testkit/wait/") || strings.HasPrefix(f, "test/perf/") {
 			continue
 		}

@@ -28,7 +28,7 @@ func TestTools(t *testing.T) {
 			}
 		}
 		status, out, errs := tooltest.Call(t, tool.Run, "--help")
-		if out+errs == "" || status > 1 && tool.Name != "mirror-maker" { // Kafka's ends with 255
+		if out+errs == "" || (status > 1 && tool.Name != "mirror-maker") { // Kafka's ends with 255
 			t.Errorf("%s --help: %d, %q", tool.Name, status, out+errs)
 		}
 	}

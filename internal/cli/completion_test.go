@@ -76,7 +76,7 @@ func TestEveryOptionIsKnown(t *testing.T) {
 			t.Errorf("the help of %s has no options:\n%s", tl.Name, help)
 		}
 		for _, m := range row.FindAllStringSubmatch(help, -1) {
-			if !slices.Contains(words, m[1]) || m[1] != "--help" && !strings.Contains(section, roff(m[1])) {
+			if !slices.Contains(words, m[1]) || (m[1] != "--help" && !strings.Contains(section, roff(m[1]))) {
 				t.Errorf("%s %s is missing in %q or in\n%s", tl.Name, m[1], words, section)
 			}
 		}

@@ -156,14 +156,14 @@ func (d defaults) apply(e *tool.Env, t *Tool) error {
 func (d defaults) plan(t *Tool, args []string) (plan, error) {
 	p := plan{args: args}
 	c, connects := connectors()[t.Name]
-	if !connects || len(args) == 0 && !c.complete {
+	if !connects || (len(args) == 0 && !c.complete) {
 		return p, nil
 	}
 	line := scan(t.usage(), args)
 	servers := cmp.Or(c.servers, "--bootstrap-server")
 	at, takesServers := line.placeOf(servers)
 	needsNone := line.has("--help", "--version") || line.has(c.offline...)
-	namesOwn := line.has(servers, "--bootstrap-controller") || c.wordNames && len(line.words) > 0
+	namesOwn := line.has(servers, "--bootstrap-controller") || (c.wordNames && len(line.words) > 0)
 	if named := line.all(servers); c.advises && !needsNone && len(named) == 1 && named[0] != d.servers {
 		p.note = fmt.Sprintf("These are not the servers of %s. An advised command for this cluster needs the same connection options.", tool.ServersVariable)
 	}
@@ -176,7 +176,7 @@ func (d defaults) plan(t *Tool, args []string) (plan, error) {
 		files = append(files, line.all("--config")...)
 	}
 	props, known := namedProperties(files, line.all(propertyOptions...))
-	if key := serversKey(props); key != "" || c.optional && !known {
+	if key := serversKey(props); key != "" || (c.optional && !known) {
 		if !c.optional {
 			p.note = fmt.Sprintf("%s is not used, because the client's properties set %s. Give %s.", tool.ServersVariable, key, servers)
 		}
@@ -271,7 +271,7 @@ func (c connector) onlyReads(t *Tool, line commandLine, props []client.Property,
 		return true
 	}
 	mayCommit := !known || line.has("--group") || client.HasProperty(props, "group.id") || client.HasProperty(props, "enable.auto.commit")
-	if line.has(changeOptions...) || c.mayJoin && mayCommit {
+	if line.has(changeOptions...) || (c.mayJoin && mayCommit) {
 		return false
 	}
 	return c.readOnly || line.has(c.reads...) || line.has(readers[t.Name]...)

@@ -49,7 +49,7 @@ func asksForHelp(args []string) bool {
 	if end := slices.Index(args, "--"); end >= 0 {
 		args = args[:end]
 	}
-	return slices.Contains(args, "--help") || len(args) > 0 && len(args) <= 2 && args[len(args)-1] == "-h"
+	return slices.Contains(args, "--help") || (len(args) > 0 && len(args) <= 2 && args[len(args)-1] == "-h")
 }
 
 // helpTopic returns the arguments of highwater help for a command line of this tool.

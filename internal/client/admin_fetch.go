@@ -48,7 +48,7 @@ func (f *Fetcher) Fetch(offset kafka.Offset, readCommitted bool) (*kmsg.FetchRes
 		}
 		if err == nil && len(out.RecordBatches) == 0 {
 			// A slow read gives an empty response too. Only a repeated one shows a gap at the end.
-			behind := out.HighWatermark <= offset || readCommitted && out.LastStableOffset <= offset
+			behind := out.HighWatermark <= offset || (readCommitted && out.LastStableOffset <= offset)
 			empty++
 			if behind || empty < emptyTries {
 				err = notReady{kerr.OffsetNotAvailable.Code}

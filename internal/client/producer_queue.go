@@ -185,7 +185,7 @@ func (q *partitionQueue) take(inFlight int) (*producerBatch, time.Duration) {
 	b := q.batches[0]
 	left := b.created.Add(p.delivery).Sub(now)
 	window := p.window
-	if !q.steady || p.idempotent && q.id < 0 || p.conf.Get("acks") == "0" {
+	if !q.steady || (p.idempotent && q.id < 0) || p.conf.Get("acks") == "0" {
 		// Until the broker has state for this producer id, it accepts any sequence number. With two
 		// requests in flight, it could therefore accept the second batch after rejecting the first.
 		window = 1

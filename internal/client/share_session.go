@@ -81,7 +81,7 @@ func (s *shareSession) acksFitFetch() bool {
 			return false
 		}
 	}
-	return len(s.acks) == 0 || s.epoch > 0 && !s.acks.renew()
+	return len(s.acks) == 0 || (s.epoch > 0 && !s.acks.renew())
 }
 
 // fill adds the session's part to a fetch, and returns the acknowledgements in it.

@@ -68,7 +68,7 @@ func LevelRange(t Type) (low, high, byDefault int, ok bool) {
 // CheckLevel returns an error if level is not a valid configuration for t.
 func CheckLevel(t Type, level int) error {
 	low, high, byDefault, ok := LevelRange(t)
-	if !ok || level == DefaultLevel || level == byDefault || level >= low && level <= high {
+	if !ok || level == DefaultLevel || level == byDefault || (level >= low && level <= high) {
 		return nil
 	}
 	return fmt.Errorf("compression level %d of %s is outside of [%d, %d]", level, t, low, high)

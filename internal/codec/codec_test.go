@@ -363,7 +363,7 @@ func TestLZ4Header(t *testing.T) {
 		}
 		defer r.Close()
 		got, err := r.More(nil)
-		if want == "" && !errors.Is(err, ErrCorrupt) || want != "" && hex.EncodeToString(got) != want {
+		if (want == "" && !errors.Is(err, ErrCorrupt)) || (want != "" && hex.EncodeToString(got) != want) {
 			t.Errorf("%s: %x, %v", name, got, err)
 		}
 	}

@@ -95,7 +95,7 @@ func (g *gate) leave() {
 // MayWait reports whether Reserve needs another turn for that much memory. The caller should then
 // drop its own large buffers first, because no turn covers them during the wait.
 func (r *Reader) MayWait(bytes int) bool {
-	covered := bytes <= freeBytes || r.turn == &usualTurns && bytes <= turnBytes || r.turn == &largeTurn
+	covered := bytes <= freeBytes || (r.turn == &usualTurns && bytes <= turnBytes) || r.turn == &largeTurn
 	return !covered && CurrentLimits().Turns > 0
 }
 

@@ -89,7 +89,7 @@ func FuzzLargeSnappy(f *testing.F) {
 		for err = r.openLargeSnappy(block, size); err == nil && len(got) < size; {
 			got, err = r.snappy.more(got)
 		}
-		if (err == nil) != (wantErr == nil) || err == nil && !bytes.Equal(got, want) {
+		if (err == nil) != (wantErr == nil) || (err == nil && !bytes.Equal(got, want)) {
 			t.Errorf("%d bytes and %v, want %d and %v", len(got), err, len(want), wantErr)
 		}
 	})

@@ -144,7 +144,7 @@ func (r *Reader) moreZstd(dst []byte) ([]byte, error) {
 	for {
 		n, err := r.readZstd(dst[len(dst):min(cap(dst), len(dst)+zstdPiece)])
 		// With a narrowed window, only the first freeBytes are certain, and no error is.
-		uncertain := z.src.narrowed && (z.given+int64(n) > freeBytes || n == 0 && err != io.EOF)
+		uncertain := z.src.narrowed && (z.given+int64(n) > freeBytes || (n == 0 && err != io.EOF))
 		switch {
 		case uncertain:
 		case n > 0:

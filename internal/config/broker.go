@@ -332,7 +332,7 @@ func prefixed(k string) bool {
 		return BrokerTable.Lookup(base) != nil
 	}
 	for _, p := range prefixes {
-		if k == p.prefix || strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(k, p.prefix) {
+		if k == p.prefix || (strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(k, p.prefix)) {
 			return true
 		}
 	}

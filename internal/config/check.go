@@ -84,7 +84,7 @@ func (o oneOf) String() string {
 func (o oneOf) check(key string, v Value) *Error {
 	if !v.Null {
 		for _, x := range o.values {
-			if x == v.Str || o.fold && strings.EqualFold(x, v.Str) {
+			if x == v.Str || (o.fold && strings.EqualFold(x, v.Str)) {
 				return nil
 			}
 		}
@@ -258,7 +258,7 @@ func parseISODuration(s string) (seconds float64, ok bool) {
 		}
 		s = s[1:]
 	}
-	if s == "" || s[0] != 'P' && s[0] != 'p' {
+	if s == "" || (s[0] != 'P' && s[0] != 'p') {
 		return 0, false
 	}
 	s = strings.ToUpper(s[1:])
@@ -276,7 +276,7 @@ func parseISODuration(s string) (seconds float64, ok bool) {
 			continue
 		}
 		n := 0
-		for n < len(s) && (s[n] >= '0' && s[n] <= '9' || s[n] == '-' || s[n] == '+' || s[n] == '.') {
+		for n < len(s) && ((s[n] >= '0' && s[n] <= '9') || s[n] == '-' || s[n] == '+' || s[n] == '.') {
 			n++
 		}
 		if n == 0 || n == len(s) {

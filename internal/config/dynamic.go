@@ -410,7 +410,7 @@ func (b *Broker) Changed(n *Broker) []Change {
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		k := brokerKey(name)
 		base, _ := listenerPrefix(name)
-		if k == nil || k.Effect != InForce || base != name && !perListener(base) {
+		if k == nil || k.Effect != InForce || (base != name && !perListener(base)) {
 			continue
 		}
 		was, now := shown(b, name, k), shown(n, name, k)

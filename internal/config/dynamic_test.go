@@ -145,7 +145,7 @@ func TestUnknown(t *testing.T) {
 			continue
 		}
 		h := hint(row["name"])
-		if row["change"] == "removed" && row["table"] == "broker" && h == "" || row["table"] == "topic" && row["change"] == "removed" && removedTopicKeys[row["name"]] == "" {
+		if (row["change"] == "removed" && row["table"] == "broker" && h == "") || (row["table"] == "topic" && row["change"] == "removed" && removedTopicKeys[row["name"]] == "") {
 			t.Errorf("%s was removed after 3.9 and is not named", row["name"])
 		}
 	}

@@ -90,7 +90,7 @@ func (b *Broker) noEffect(name, text string) (why string, k *Key) {
 		return "", k
 	}
 	for _, p := range prefixes {
-		if p.why != "" && (name == p.prefix || strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(name, p.prefix)) {
+		if p.why != "" && (name == p.prefix || (strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(name, p.prefix))) {
 			if Secret(name) {
 				return p.why, nil
 			}
@@ -110,7 +110,7 @@ func perListener(key string) bool {
 	case "max.connections", "max.connection.creation.rate", "connections.max.reauth.ms":
 		return true
 	}
-	return strings.HasPrefix(key, "ssl.") && !strings.HasPrefix(key, "ssl.allow.") || strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(key, "sasl.mechanism.")
+	return (strings.HasPrefix(key, "ssl.") && !strings.HasPrefix(key, "ssl.allow.")) || (strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(key, "sasl.mechanism."))
 }
 
 // prefixes contains keys, and prefixes of keys, that are in no table because plug-ins or providers

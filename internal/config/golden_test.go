@@ -157,7 +157,7 @@ func TestServerStartCases(t *testing.T) {
 					class, want = m[1], m[2]
 				}
 			}
-			later := class != ConfigException && class != IllegalArgumentException ||
+			later := (class != ConfigException && class != IllegalArgumentException) ||
 				strings.Contains(want, "feature level") || strings.Contains(want, "following port") || // an error in the tool's arguments
 				strings.Contains(want, "JAAS") || strings.Contains(want, "SSLHandshake") || strings.Contains(text, "ok.properties")
 			switch {

@@ -56,7 +56,7 @@ func ParseHTTP(values map[string]string) (*HTTP, error) {
 	// Without a trust store, a certificate from any public authority would be accepted.
 	certificates := strings.EqualFold(h.Security("ssl.client.auth"), "required") &&
 		h.Security("ssl.truststore.location")+h.Security("ssl.truststore.certificates") != ""
-	if h.Open || h.TLS && (len(h.Users) > 0 || certificates) {
+	if h.Open || (h.TLS && (len(h.Users) > 0 || certificates)) {
 		return h, nil
 	}
 	if h.Host == "" || strings.EqualFold(h.Host, "localhost") {
@@ -74,7 +74,7 @@ func parseHTTPListener(text string) *HTTP {
 	scheme, address, _ := strings.Cut(strings.ToLower(text), "://")
 	i := strings.LastIndexByte(address, ':')
 	port, err := strconv.ParseUint(address[i+1:], 10, 16)
-	if scheme != "http" && scheme != "https" || i < 0 || err != nil || strings.ContainsAny(address, "@/, ") {
+	if (scheme != "http" && scheme != "https") || i < 0 || err != nil || strings.ContainsAny(address, "@/, ") {
 		return nil
 	}
 	return &HTTP{Host: strings.Trim(address[:i], "[]"), Port: int(port), TLS: scheme == "https", Users: map[string]string{}}

@@ -24,7 +24,7 @@ var InternalTopics = []InternalTopic{
 func InternalReplication[T any](factor, minISR T) iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		for _, t := range InternalTopics {
-			if !yield(t.ReplicationFactorKey, factor) || t.MinISRKey != "" && !yield(t.MinISRKey, minISR) {
+			if !yield(t.ReplicationFactorKey, factor) || (t.MinISRKey != "" && !yield(t.MinISRKey, minISR)) {
 				return
 			}
 		}

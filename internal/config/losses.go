@@ -132,7 +132,7 @@ var providerVariable = regexp.MustCompile(`\$\{([\w.-]+):[^}]*\}`)
 func (b *Broker) Unresolved() (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(b.static)) {
 		m := providerVariable.FindStringSubmatch(b.static[name])
-		if m == nil || BrokerTable.Lookup(name) == nil && !prefixed(name) && !b.ofTiers(name) {
+		if m == nil || (BrokerTable.Lookup(name) == nil && !prefixed(name) && !b.ofTiers(name)) {
 			continue
 		}
 		f := Finding{Level: LevelMistake, Key: name, Text: fmt.Sprintf("%s has a variable that was not resolved, so the text ${…} itself is used, also as a password.", name),

@@ -111,7 +111,7 @@ func parseProperties(data []byte) (*Properties, error) {
 					}
 				}
 				// "key value" is valid, but a heading or a key by itself looks just the same.
-				if rest := trimBlanks(logical[len(key):]); len(rest) == 0 || rest[0] != '=' && rest[0] != ':' && !strings.ContainsAny(k, "._-") {
+				if rest := trimBlanks(logical[len(key):]); len(rest) == 0 || (rest[0] != '=' && rest[0] != ':' && !strings.ContainsAny(k, "._-")) {
 					p.suspicious = append(p.suspicious, SuspiciousLine{first, "expected key=value, or # before a comment"})
 				}
 				p.values[k], p.lines[k] = value, first
@@ -374,7 +374,7 @@ func (p *Properties) provider(n string, from Providers) (provider, error) {
 			if path != "" {
 				return "", false, configError("config.providers", "Path is not supported for EnvVarConfigProvider, invalid value '%s'", path)
 			}
-			if from.Env == nil || pattern != "" && !re.MatchString(key) {
+			if from.Env == nil || (pattern != "" && !re.MatchString(key)) {
 				return "", false, nil
 			}
 			v, ok := from.Env(key)

@@ -378,7 +378,7 @@ func strayOption(name, text string) bool {
 // line of a private key.
 func shownKey(name, text string) string {
 	const pemLine = 64
-	fragment := strings.ContainsAny(name, `"';+/`) || !strings.Contains(name, ".") && (len(name) >= pemLine || strings.Trim(text, "= ") == "")
+	fragment := strings.ContainsAny(name, `"';+/`) || (!strings.Contains(name, ".") && (len(name) >= pemLine || strings.Trim(text, "= ") == ""))
 	if fragment && BrokerTable.Lookup(name) == nil && !prefixed(name) && hint(name) == "" {
 		return Hidden
 	}

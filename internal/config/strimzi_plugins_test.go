@@ -23,7 +23,7 @@ func TestKubernetesProviders(t *testing.T) {
 			}
 			return nil, errors.New("not found")
 		}})
-		if got, _ := p.Get("second"); reads > 1 || err == nil && got != want || err != nil && !strings.HasSuffix(err.Error(), ": "+want) {
+		if got, _ := p.Get("second"); reads > 1 || (err == nil && got != want) || (err != nil && !strings.HasSuffix(err.Error(), ": "+want)) {
 			t.Errorf("%s: got %q, %v after %d reads; want %q", value, got, err, reads, want)
 		}
 	}

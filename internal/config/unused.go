@@ -22,12 +22,12 @@ func (b *Broker) unusedSecurity(name string) unused {
 		key = name
 	}
 	tls, text := strings.HasPrefix(key, "ssl."), trim(b.static[name])
-	if BrokerTable.Lookup(key) == nil || !tls && !strings.HasPrefix(key, "sasl.") && key != "connections.max.reauth.ms" {
+	if BrokerTable.Lookup(key) == nil || (!tls && !strings.HasPrefix(key, "sasl.") && key != "connections.max.reauth.ms") {
 		return unused{}
 	}
 	users := key == "sasl.jaas.config" && jaasUser.MatchString(text)
-	login := key == "ssl.client.auth" && text != "" && !strings.EqualFold(text, "none") ||
-		(key == "sasl.jaas.config" || key == "sasl.enabled.mechanisms") && text != ""
+	login := (key == "ssl.client.auth" && text != "" && !strings.EqualFold(text, "none")) ||
+		((key == "sasl.jaas.config" || key == "sasl.enabled.mechanisms") && text != "")
 	var u unused
 	if listener == "" {
 		u, login = b.unusedEverywhere(key, tls), login && tls

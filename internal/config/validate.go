@@ -117,7 +117,7 @@ func (b *validation) checkGroups() {
 		if p.a == "group.share.max.delivery.count.limit" {
 			b.fail(b.checkTags())
 		}
-		if p.rule == notBelow && x < y || p.rule == notAbove && x > y || p.rule == below && x >= y {
+		if (p.rule == notBelow && x < y) || (p.rule == notAbove && x > y) || (p.rule == below && x >= y) {
 			b.fail(&Error{IllegalArgumentException, p.a, p.a + " " + p.rule + " " + p.b})
 		}
 	}

@@ -41,7 +41,7 @@ func TestUncommitted(t *testing.T) {
 				if !changed {
 					got = now[key]
 				}
-				if want := history[committed][key]; got < want || got > want && (u.Exact() || committed == 0) {
+				if want := history[committed][key]; got < want || (got > want && (u.Exact() || committed == 0)) {
 					t.Fatalf("seed %d: key %d has the value %d, want %d", seed, key, got, want)
 				}
 			}

@@ -22,7 +22,7 @@ func formatNumber(f float64, bits int) string {
 	case math.IsInf(f, -1):
 		return "-Infinity"
 	}
-	if abs := math.Abs(f); abs == 0 || abs >= 1e-3 && abs < 1e7 {
+	if abs := math.Abs(f); abs == 0 || (abs >= 1e-3 && abs < 1e7) {
 		s := strconv.FormatFloat(f, 'f', -1, bits)
 		if !strings.Contains(s, ".") {
 			s += ".0"
@@ -55,7 +55,7 @@ func ParseDouble(s string) (float64, bool) {
 		}
 		return math.Inf(1), true
 	}
-	if body == "" || !(body[0] >= '0' && body[0] <= '9' || body[0] == '.') || strings.Contains(body, "_") {
+	if body == "" || !((body[0] >= '0' && body[0] <= '9') || body[0] == '.') || strings.Contains(body, "_") {
 		return 0, false
 	}
 	hex := strings.HasPrefix(body, "0x") || strings.HasPrefix(body, "0X")

@@ -24,7 +24,7 @@ func TestTexts(t *testing.T) {
 			continue
 		}
 		e := byCode[want.Code]
-		if e == nil || e.Name != want.Name || want.Message != nil && e.Message() != *want.Message {
+		if e == nil || e.Name != want.Name || (want.Message != nil && e.Message() != *want.Message) {
 			t.Errorf("code %d: %+v with text %q, want %s with %q", want.Code, e, e.Message(), want.Name, *want.Message)
 		}
 	}

@@ -412,7 +412,7 @@ func TestWriteAtEveryLevel(t *testing.T) {
 		if back.MetadataVersion() != v {
 			t.Errorf("%s: came back as %s", v, back.MetadataVersion())
 		}
-		if diff := describe(Diff(img, back)); v >= LatestProductionVersion && strings.Contains(diff, "topic") || (v == LatestProductionVersion) != Equal(img, back) {
+		if diff := describe(Diff(img, back)); (v >= LatestProductionVersion && strings.Contains(diff, "topic")) || (v == LatestProductionVersion) != Equal(img, back) {
 			t.Errorf("%s: %s", v, diff)
 		}
 		err = img.Write(WriteOptions{Version: v}, func(schema.Record, int16) error { return nil })

@@ -40,7 +40,7 @@ func TestFeatureTables(t *testing.T) {
 	}
 	f := func(name, want string) {
 		t.Helper()
-		if v, ok := VersionFromName(name); v.String() != want && ok || !ok && want != "" {
+		if v, ok := VersionFromName(name); (v.String() != want && ok) || (!ok && want != "") {
 			t.Errorf("%s: %s %v, want %s", name, v, ok, want)
 		}
 	}

@@ -41,7 +41,7 @@ func TestConfigRecordsLeaveOlderImages(t *testing.T) {
 		image, _ := d.Apply()
 		images, wants = append(images, image), append(wants, want)
 		for i, image := range images {
-			if c := image.Config(manyConfigs); (c == nil) != (wants[i] == nil) || c != nil && !slices.Equal(c.Entries, wants[i]) {
+			if c := image.Config(manyConfigs); (c == nil) != (wants[i] == nil) || (c != nil && !slices.Equal(c.Entries, wants[i])) {
 				t.Fatalf("image %d has %v, want %v", i, c, wants[i])
 			}
 		}

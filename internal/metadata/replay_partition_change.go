@@ -41,7 +41,7 @@ func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
 	// unclean election, except that a leader was there to vouch for the replica.
 	to := kafka.BrokerID(r.Leader)
 	vouched := p.Leader != kafka.NoBroker && p.Recovery == Recovered && slices.Contains(p.Adding, to) && RecoveryState(r.LeaderRecoveryState) != Recovering
-	if to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched || to != p.Leader && p.Incomplete(to) {
+	if (to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched) || (to != p.Leader && p.Incomplete(to)) {
 		p.CleanSince = p.LeaderEpoch + 1
 	}
 	// A ranked replica that is reported as whole again may win an election that only looks clean.

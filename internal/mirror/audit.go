@@ -146,7 +146,7 @@ func (c *Cursor) examineAll(source, target *Log) (late kafka.Offset, err error) 
 	late, ranges := math.MaxInt64, c.Copy.Ranges
 	c.Copy.Ranges = nil
 	for _, r := range ranges {
-		if r.End <= target.Start || r.Kind == Early && c.Next >= r.Next {
+		if r.End <= target.Start || (r.Kind == Early && c.Next >= r.Next) {
 			continue
 		}
 		if r.Kind < Unseen || r.End > target.Stable || err != nil {
@@ -172,7 +172,7 @@ func (c *Cursor) examineAll(source, target *Log) (late kafka.Offset, err error) 
 		if readErr == nil && r.Kind == Inherited {
 			readErr = c.findHole(source, target, r, s)
 		}
-		if unlessUnreadable(readErr) != nil || errors.Is(readErr, ErrDamaged) && r.Kind != Inherited {
+		if unlessUnreadable(readErr) != nil || (errors.Is(readErr, ErrDamaged) && r.Kind != Inherited) {
 			err = readErr // another replica may be healthy
 			c.Copy.add(r)
 		} else if readErr != nil {

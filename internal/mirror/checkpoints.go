@@ -48,7 +48,7 @@ type Progress struct {
 func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err error) {
 	target, key := l.logs[Downstream], CheckpointKey{g.Name, l.partitions[Downstream]}
 	last, found := published[key]
-	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Valid || found && !last.HasEpoch && l.position.Copy.inherits() {
+	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Valid || (found && !last.HasEpoch && l.position.Copy.inherits()) {
 		return out, nil
 	}
 	p, err := l.place(Upstream, g)
@@ -87,7 +87,7 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
 	// notice a later loss by themselves.
 	p.to = max(p.to, p.passed)
-	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed && l.mayHaveLost(*g.There, last) {
+	if g.There == nil || g.There.Offset < p.to || (g.There.Offset > p.passed && l.mayHaveLost(*g.There, last)) {
 		out.Commit = &Commit{p.to, target.Epoch, out.Checkpoint.Metadata}
 	}
 	return out, err

@@ -29,7 +29,7 @@ func TestCheckpoint(t *testing.T) {
 		t.Helper()
 		p := progressOf(flow, published, s, Group{Here: Commit{Offset: offset, Metadata: "m"}})
 		cp, isNew, ok := cmp.Or(p.Checkpoint, &Checkpoint{Downstream: -1}), p.New, p.Checkpoint != nil
-		if cp.Downstream != want || isNew != wantNew || ok && cp.CheckpointKey != groupKey || isNew && cp.Metadata != "m" {
+		if cp.Downstream != want || isNew != wantNew || (ok && cp.CheckpointKey != groupKey) || (isNew && cp.Metadata != "m") {
 			t.Errorf("%d: %+v, new %v", offset, cp, isNew)
 		}
 	}
@@ -60,7 +60,7 @@ func TestCheckpointsOnlyAdvance(t *testing.T) {
 			}
 		})
 		for i, cp := range all {
-			if record, missed := m.missed(cp.Upstream, cp.Downstream, false); missed || i > 0 && cp.Downstream <= all[i-1].Downstream {
+			if record, missed := m.missed(cp.Upstream, cp.Downstream, false); missed || (i > 0 && cp.Downstream <= all[i-1].Downstream) {
 				t.Fatalf("seed %d: checkpoint %d of %v goes back, or skips %d", seed, i, all, record)
 			}
 		}

@@ -129,7 +129,7 @@ func TestFindings(t *testing.T) {
 		for _, x := range report.Findings {
 			got = append(got, fmt.Sprintf("%s %d: %s %s", x.Level, x.Line, x.Text, x.Fix))
 		}
-		if len(got) != min(len(want), 1) || want != "" && !matches(got[0], want) || (c == nil) != strings.HasPrefix(want, "error") {
+		if len(got) != min(len(want), 1) || (want != "" && !matches(got[0], want)) || (c == nil) != strings.HasPrefix(want, "error") {
 			t.Errorf("%s\ngot  %q\nwant %q", line, got, want)
 		}
 	}
@@ -217,7 +217,7 @@ func FuzzLoad(f *testing.F) {
 // TestLongestTimes gives each time the largest value of its type in Kafka.
 func TestLongestTimes(t *testing.T) {
 	for _, k := range keys {
-		if k.kind.name != "LONG" || !strings.HasSuffix(k.name, ".ms") && !strings.HasSuffix(k.name, ".seconds") {
+		if k.kind.name != "LONG" || (!strings.HasSuffix(k.name, ".ms") && !strings.HasSuffix(k.name, ".seconds")) {
 			continue
 		}
 		value := "9223372036854775807"

@@ -174,7 +174,7 @@ func (c *Cursor) Passed(offset kafka.Offset, epoch int32) {
 // Save returns the position to save, which ends the transaction if there is one. It adds a sync for
 // the last copied record, or a group at the end of a quiet partition would stay behind.
 func (c *Cursor) Save() Position {
-	c.Copy.Marker, c.wrote = c.Copy.Marker || c.wrote && c.flow.ExactlyOnce, false
+	c.Copy.Marker, c.wrote = c.Copy.Marker || (c.wrote && c.flow.ExactlyOnce), false
 	if c.synced >= 0 && c.synced != c.Downstream {
 		c.sync()
 	}

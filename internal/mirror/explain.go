@@ -185,14 +185,14 @@ func clientProperty(at place) (kind, property string) {
 func (f *file) explainClient(e *config.ReportKey, at place, value string) bool {
 	kind, property := clientProperty(at)
 	owners := slices.DeleteFunc(slices.Clone(clientKinds), func(k string) bool {
-		return kind != "" && k != kind || !slices.Contains(f.checker.Names(k), property)
+		return (kind != "" && k != kind) || !slices.Contains(f.checker.Names(k), property)
 	})
 	if len(owners) == 0 {
 		return false
 	}
 	owner := owners[0]
 	cluster := map[string]string{"consumer": "SOURCE.", "producer": "TARGET.", "admin": "CLUSTER."}[owner]
-	placed := connects(property) && at.scope != inFlow || HasEffect("", property) && at.scope == inTarget
+	placed := (connects(property) && at.scope != inFlow) || (HasEffect("", property) && at.scope == inTarget)
 	if kind != "" {
 		// The producer of the copies reads a flow's keys only with "override".
 		forSyncs := at.scope == inFlow && kind == "producer" && !strings.HasPrefix(at.name, "producer.override.")
@@ -216,7 +216,7 @@ func (f *file) explainClient(e *config.ReportKey, at place, value string) bool {
 
 func (f *file) explainUnknown(e *config.ReportKey, at place) {
 	e.Effect, e.Value = "unknown", config.Hidden
-	if strings.ContainsAny(at.key, `"';+/`) || !strings.Contains(at.key, ".") && len(at.key) > 20 {
+	if strings.ContainsAny(at.key, `"';+/`) || (!strings.Contains(at.key, ".") && len(at.key) > 20) {
 		// The line continues a secret, and its backslash is missing.
 		e.Key = config.Hidden
 		f.report.Add(config.Finding{Level: config.LevelMistake, Line: e.Line, Text: "This line sets no known key.",
@@ -301,7 +301,7 @@ func (p pair) checkClient(cluster, kind string, c Client) {
 		// The client's message names a property, which may have any prefix in the file.
 		key := ""
 		for _, name := range slices.Sorted(maps.Keys(c)) {
-			if strings.Contains(err.Error(), name) || len(c[name].Value) > 3 && strings.Contains(err.Error(), c[name].Value) && key == "" {
+			if strings.Contains(err.Error(), name) || (len(c[name].Value) > 3 && strings.Contains(err.Error(), c[name].Value) && key == "") {
 				key = c[name].Key
 			}
 		}

@@ -131,8 +131,8 @@ func (f *Flow) RemotePartition(tp kafka.TopicPartition) kafka.TopicPartition {
 // passed one of its two clusters, because that would be a circle.
 func (f *Flow) Copies(topic string) bool {
 	name, passed := f.Policy.Original(topic)
-	circle := slices.Contains(passed, f.targetAlias) || !f.Policy.Identity && slices.Contains(passed, f.sourceAlias)
-	wanted := f.topics.passes(topic) || f.copyHeartbeats && name == HeartbeatsTopic
+	circle := slices.Contains(passed, f.targetAlias) || (!f.Policy.Identity && slices.Contains(passed, f.sourceAlias))
+	wanted := f.topics.passes(topic) || (f.copyHeartbeats && name == HeartbeatsTopic)
 	return wanted && !circle && !f.Policy.internal(topic)
 }
 

@@ -251,7 +251,7 @@ func (f *Flow) StatusRecords(t Task, worker string, generation int32, running bo
 		if t.Leads() {
 			records = append(records, Record{Key: []byte("status-connector-" + name), Value: value})
 		}
-		if slices.Contains(f.Connectors(), name) && (t.Leads() || name == SourceConnector && !t.StandsBy()) {
+		if slices.Contains(f.Connectors(), name) && (t.Leads() || (name == SourceConnector && !t.StandsBy())) {
 			records = append(records, Record{Key: fmt.Appendf(nil, "status-task-%s-%d", name, t.Index), Value: value})
 		}
 	}

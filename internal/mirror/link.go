@@ -265,7 +265,7 @@ func (l *Link) place(from Side, g Group) (*placement, error) {
 	p.to, known, p.ok = l.syncs.translate(from, p.read)
 	if from == Upstream {
 		l.stopAtRanges(p)
-	} else if p.passed < p.to && (p.passed < ledger.Complete || ledger.Since > 0 && known <= ledger.Since) {
+	} else if p.passed < p.to && (p.passed < ledger.Complete || (ledger.Since > 0 && known <= ledger.Since)) {
 		p.to = p.passed
 		p.warn("continues at offset %d of %s, because the copy may have lacked some of the records that follow.", p.to, l.name(Upstream))
 	}

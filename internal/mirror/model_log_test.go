@@ -135,7 +135,7 @@ func (l *modelLog) EpochEnd(epoch int32) (kafka.Offset, error) {
 // position returns where Kafka's consumer continues, before it looks at the start of the log.
 func (l *modelLog) position(c *Commit) kafka.Offset {
 	switch {
-	case c == nil || c.Epoch < 0 && c.Offset > l.end():
+	case c == nil || (c.Epoch < 0 && c.Offset > l.end()):
 		return 0
 	case c.Epoch < 0:
 		return c.Offset

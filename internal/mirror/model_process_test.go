@@ -205,7 +205,7 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 
 func (m *model) collect() {
 	found := m.cursor.TakeFindings()
-	m.check(m.faulty || len(found.Gaps)+len(found.Foreign)+len(found.Late) == 0 && !found.Unproven, "findings without a fault: %+v", found)
+	m.check(m.faulty || (len(found.Gaps)+len(found.Foreign)+len(found.Late) == 0 && !found.Unproven), "findings without a fault: %+v", found)
 	m.syncs = append(m.syncs, found.Syncs...)
 	if m.txn != nil {
 		return

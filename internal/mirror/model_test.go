@@ -293,7 +293,7 @@ func (m *model) hideRestore(side Side) {
 	// The copy would look the same if it had kept the records that these overwrite.
 	for _, newer := range l.visible(last + 1) {
 		for _, r := range m.source.visible(0) {
-			r.overwritten = r.overwritten || newer.foreign && newer.key == r.key
+			r.overwritten = r.overwritten || (newer.foreign && newer.key == r.key)
 		}
 	}
 	m.trace("compaction hides the restore")
@@ -502,7 +502,7 @@ func (m *model) lacking(g *modelGroup, from Side, end, to kafka.Offset) int {
 	for o, r := range m.log(from).visible(0) {
 		if o < end && !g.read[r.id] && !ahead[r.id] && !r.overwritten &&
 			!slices.ContainsFunc(there.records, func(x modelRecord) bool {
-				return x.id == r.id && x.compacted || there.compacted && x.key == r.key && x.id > r.id && x.foreign == r.foreign
+				return (x.id == r.id && x.compacted) || (there.compacted && x.key == r.key && x.id > r.id && x.foreign == r.foreign)
 			}) {
 			return r.id
 		}
@@ -528,7 +528,7 @@ func (m *model) move(g *modelGroup) {
 	refused := obstacle != "" || cmp.Or(waitErr, err) != nil || move.Risks != nil
 
 	expired := m.expired(g, from)
-	m.check(m.faulty || expired || !refused && s.Notes == nil, "a drill is disturbed: %s %v %+v", obstacle, err, move)
+	m.check(m.faulty || expired || (!refused && s.Notes == nil), "a drill is disturbed: %s %v %+v", obstacle, err, move)
 	if refused {
 		return
 	}
@@ -571,22 +571,22 @@ func (m *model) checkCopy() {
 	forgot := m.had("positions end", "positions start", "positions recreated")
 	m.check(m.stopped == nil || forgot || m.had("edit"), "the copy has stopped: %v", m.stopped)
 	// An old position of Kafka's MirrorMaker that comes back looks like an operator's edit.
-	edited := m.had("edit") || m.had("upgrade") && m.had("positions end")
+	edited := m.had("edit") || (m.had("upgrade") && m.had("positions end"))
 	// Without transactions, records come again if a write has outlived its process, or if the logs
 	// no longer show how far the copy has come.
-	once := !edited && (m.flow.ExactlyOnce || !m.orphaned && !m.target.compacted && len(m.happened) == 1 && m.had("network", "kill"))
+	once := !edited && (m.flow.ExactlyOnce || (!m.orphaned && !m.target.compacted && len(m.happened) == 1 && m.had("network", "kill")))
 	inSource, place, previous := m.source.ids(0), make(map[int]kafka.Offset), 0
 	for o, r := range m.target.visible(0) {
 		if !r.foreign {
 			// Without a position, nothing shows the age of a record that the source has lost.
 			_, doubled := place[r.id]
-			m.check(!once || !doubled && (r.id > previous || forgot && !inSource[previous]), "#%d at %d is doubled or out of order", r.id, o)
+			m.check(!once || (!doubled && (r.id > previous || (forgot && !inSource[previous]))), "#%d at %d is doubled or out of order", r.id, o)
 			previous, place[r.id] = r.id, o
 		}
 	}
 	whole := m.stopped == nil && !m.target.compacted && !m.had("target end", "target start", "target recreated", "latest", "edit")
 	// Without transactions, the order is restored by copying again. A further loss can undo that.
-	undone := !m.flow.ExactlyOnce && (forgot && (m.orphaned || m.had("target end", "latest")) || m.had("kill", "kill in flight") && m.had("target end"))
+	undone := !m.flow.ExactlyOnce && ((forgot && (m.orphaned || m.had("target end", "latest"))) || (m.had("kill", "kill in flight") && m.had("target end")))
 	newest := kafka.Offset(-1)
 	for _, id := range slices.Sorted(maps.Keys(inSource)) {
 		if o, ok := place[id]; ok {

@@ -247,7 +247,7 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 		place, _, _ := l.syncs.translate(from, e.Offset)
 		compacted := other.Compacted && (!whole || deleted[e.Key] || newest[e.Key] > place)
 		compacted = compacted && (from == Upstream || e.Offset < l.accounted) // else it may be foreign
-		if i < searched && !compacted || l.unaccounted(from, e.Offset, e.Offset+1) > 0 {
+		if (i < searched && !compacted) || l.unaccounted(from, e.Offset, e.Offset+1) > 0 {
 			n++
 		}
 	}
@@ -261,7 +261,7 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 // gone. Where retention can explain that too, only a copied record counts.
 func (l *Link) supersedes(from Side, p *placement, offset kafka.Offset) bool {
 	return from == Downstream || p.to >= l.logs[Downstream].Start ||
-		offset < l.accounted && l.unaccounted(Downstream, offset, offset+1) == 0
+		(offset < l.accounted && l.unaccounted(Downstream, offset, offset+1) == 0)
 }
 
 // unaccounted returns the number of offsets in a range of one side for which the ledger doesn't
@@ -301,7 +301,7 @@ func (l *Link) SwitchWithoutSource(published Checkpoints, g Group) (Step, error)
 	if max(c.Upstream, 0) < ledger.Complete || l.accounted < ledger.End || p.to < target.Start || raised {
 		p.warn("may miss records that %s has lost, deleted or never got.", l.name(Downstream))
 	}
-	if !ledger.Valid || found && !c.HasEpoch {
+	if !ledger.Valid || (found && !c.HasEpoch) {
 		p.warn("may miss records of %s, whose past can't be checked. It skips records if that log has lost some, or has other producers.", l.name(Downstream))
 	}
 	s, err := l.step(Upstream, Commit{Offset: c.Upstream, Metadata: c.Metadata}, p)

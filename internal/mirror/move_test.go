@@ -39,7 +39,7 @@ func logWith(ids ...int) *modelLog {
 // says checks that one of some sentences has a text, or that there are none if it is empty.
 func says(t *testing.T, sentences []string, want string) {
 	t.Helper()
-	if got := strings.Join(sentences, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := strings.Join(sentences, "\n"); !strings.Contains(got, want) || (want == "" && got != "") {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

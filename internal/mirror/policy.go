@@ -51,7 +51,7 @@ func (p Policy) Original(topic string) (name string, passed []string) {
 // internal reports whether a topic belongs to Kafka or to a mirror.
 func (p Policy) internal(topic string) bool {
 	return strings.HasPrefix(topic, "__") || strings.HasPrefix(topic, ".") ||
-		strings.HasPrefix(topic, "mm2") && strings.HasSuffix(topic, p.internalName("")) ||
+		(strings.HasPrefix(topic, "mm2") && strings.HasSuffix(topic, p.internalName(""))) ||
 		strings.HasSuffix(topic, p.internalName("", "checkpoints"))
 }
 

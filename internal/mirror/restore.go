@@ -158,9 +158,9 @@ func (c *Cursor) divergesBefore(side Side, logs [2]*Log, left kafka.Offset) (*di
 		return nil, unlessUnreadable(err)
 	}
 	other, err := logs[1-side], cmp.Or(err, countErr)
-	explained := err != nil || other.Compacted || other.Start > 0 && at[1-side] == other.Start || other.Reader == nil ||
+	explained := err != nil || other.Compacted || (other.Start > 0 && at[1-side] == other.Start) || other.Reader == nil ||
 		c.Copy.LastCopied[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) ||
-		side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since)
+		(side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since))
 	return &divergence{at, !explained}, unlessUnreadable(err)
 }
 

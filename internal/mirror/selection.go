@@ -29,7 +29,7 @@ func (f *Flow) leftOut(topic string) (why, fix string) {
 		return "its name is that of an internal topic", "Remove it from topics."
 	case f.topics.exclude(topic) && named:
 		return "topics.exclude matches it", "Change topics.exclude, or remove it from topics."
-	case f.Policy.internal(topic) || f.topics.exclude(topic) || f.returns && slices.Contains(passed, f.targetAlias):
+	case f.Policy.internal(topic) || f.topics.exclude(topic) || (f.returns && slices.Contains(passed, f.targetAlias)):
 		return "", ""
 	}
 	return "its name has the alias of one of the two clusters, like a copy that runs in a circle",

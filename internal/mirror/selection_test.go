@@ -9,7 +9,7 @@ func TestOmissions(t *testing.T) {
 	f := func(topic, want string, lines ...string) {
 		t.Helper()
 		got := strings.Join(flowOf(t, lines...).TopicOmissions([]string{topic}), "\n")
-		if !strings.Contains(got, want) || want == "" && got != "" {
+		if !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%s with %q: %s", topic, lines, got)
 		}
 	}

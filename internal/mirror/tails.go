@@ -17,7 +17,7 @@ import (
 // so that groups get warnings. Nothing is copied again, because that could double records.
 func (c *Cursor) compareTails(suspect Side, logs [2]*Log, hole bool) error {
 	l := &c.Copy
-	if !l.Valid || l.Since >= l.End && l.Complete >= c.Next {
+	if !l.Valid || (l.Since >= l.End && l.Complete >= c.Next) {
 		return nil
 	}
 	if logs[Upstream].Reader != nil { // a lost source confirms nothing
@@ -80,7 +80,7 @@ func (t *tails) check(side Side) (absence, error) {
 		}
 	}
 	compacted := other.Compacted || t.hole
-	if err != nil || compacted && !whole && side != t.suspect { // a long backlog may have any key
+	if err != nil || (compacted && !whole && side != t.suspect) { // a long backlog may have any key
 		return harmless, err
 	}
 	// missing has keys. Unless they are retained, those before the first twin may be too old.

@@ -67,5 +67,5 @@ func (f *Flow) MustFence(id string, open bool) bool {
 		index, ok := strings.CutPrefix(id, f.Group+"-"+connector+"-")
 		return ok && index != "" && strings.Trim(index, "0123456789") == ""
 	}
-	return isTask(SourceConnector) || open && (isTask(CheckpointConnector) || isTask(HeartbeatConnector))
+	return isTask(SourceConnector) || (open && (isTask(CheckpointConnector) || isTask(HeartbeatConnector)))
 }

@@ -142,7 +142,7 @@ func (r *registration) register(image *metadata.Image) {
 	now := time.Now()
 	r.mu.Lock()
 	known := image.Controller(r.id)
-	if known != nil && known.Incarnation == r.request.IncarnationID || r.asking || now.Sub(r.askedAt) < registerAgain {
+	if (known != nil && known.Incarnation == r.request.IncarnationID) || r.asking || now.Sub(r.askedAt) < registerAgain {
 		r.mu.Unlock()
 		return
 	}

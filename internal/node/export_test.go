@@ -11,6 +11,6 @@ func (n *Node) Applied() (offset kafka.Offset) {
 // Knows reports whether the node's metadata has the other one in service, in each of its roles.
 func (n *Node) Knows(other *Node) bool {
 	b, c := n.Image().Broker(other.id), n.Image().Controller(other.id)
-	return (!other.static.IsBroker || b != nil && b.Incarnation == other.incarnation && !b.Fenced) &&
-		(!other.static.IsController || c != nil && c.Incarnation == other.incarnation)
+	return (!other.static.IsBroker || (b != nil && b.Incarnation == other.incarnation && !b.Fenced)) &&
+		(!other.static.IsController || (c != nil && c.Incarnation == other.incarnation))
 }

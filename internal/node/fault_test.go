@@ -161,7 +161,7 @@ func TestEveryDiskCallFails(t *testing.T) {
 		at, always := 1+i*total/rounds, i%2 == 1
 		cause := []error{syscall.EIO, syscall.EIO, syscall.EACCES, syscall.ENOSPC}[i%4]
 		f, hit, startErr, stopErr := round(func(op memfs.Op) error {
-			if calls == at || always && calls > at {
+			if calls == at || (always && calls > at) {
 				return fmt.Errorf("%s %s: %w", op.Kind, op.Name, cause) // like package os
 			}
 			return nil

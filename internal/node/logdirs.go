@@ -386,7 +386,7 @@ func (o *offlineDirs) revive(q repair.Revive) repair.Revival {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch last, tried := r.last[path]; {
-	case last.Step != "" || tried && q.Poll:
+	case last.Step != "" || (tried && q.Poll):
 		return last
 	case q.Poll:
 		return repair.Revival{Error: "the broker was restarted meanwhile; run highwater doctor"}

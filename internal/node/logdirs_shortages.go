@@ -76,7 +76,7 @@ func (l *logDirs) newSpaceMonitor(files *storage.Files, returned func()) *storag
 				return false
 			}
 			// A waiting write can hold up other directories. But the node may need this one.
-			return !l.phase.is(running) || dir != l.static.MetadataLogDir && spare.take(dir, l.forPartitions())
+			return !l.phase.is(running) || (dir != l.static.MetadataLogDir && spare.take(dir, l.forPartitions()))
 		},
 	})
 }

@@ -401,7 +401,7 @@ func TestLogDirsGetIDs(t *testing.T) {
 			}
 			ids = append(ids, m.DirectoryID)
 		}
-		if ids[0].IsReserved() || ids[0] == ids[1] || before != nil && !slices.Equal(ids, before) {
+		if ids[0].IsReserved() || ids[0] == ids[1] || (before != nil && !slices.Equal(ids, before)) {
 			t.Errorf("ids %v, before %v", ids, before)
 		}
 		before = ids

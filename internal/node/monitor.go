@@ -47,7 +47,7 @@ func (n *Node) console() observe.Site {
 	return console.New(console.Options{
 		Name: fmt.Sprint("node ", n.id), Write: c.HighwaterConsoleAccess() == "write", Hosts: c.HighwaterConsoleHosts(),
 		Cluster: cmp.Or(c.HighwaterConsoleClusterName(), n.dirs.identity.clusterID),
-		Guarded: len(settings.Users) > 0 || settings.TLS && strings.EqualFold(settings.Security("ssl.client.auth"), "required"),
+		Guarded: len(settings.Users) > 0 || (settings.TLS && strings.EqualFold(settings.Security("ssl.client.auth"), "required")),
 		Target:  func() (*console.Target, error) { return console.TargetOf(n.Config(), n.Image(), n.Addr) },
 		Log:     logging.Named(n.log, logging.HTTP),
 	})

@@ -106,7 +106,7 @@ func (w *controllerWatch) answered(to raft.Node, err error) {
 func (w *controllerWatch) leads(s raft.Status) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return s.Role == raft.Leader || s.Role == raft.Follower && s.Leader != kafka.NoBroker && !w.silent[s.Leader]
+	return s.Role == raft.Leader || (s.Role == raft.Follower && s.Leader != kafka.NoBroker && !w.silent[s.Leader])
 }
 
 func (w *controllerWatch) look(now time.Time, s raft.Status) {

@@ -128,7 +128,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 	write()
 	wait.Until(t, "the leaders", func() bool {
 		for p, leader := range leaders() {
-			if leader < 0 || leader == 1 && !want[p] {
+			if leader < 0 || (leader == 1 && !want[p]) {
 				return false
 			}
 		}

@@ -86,7 +86,7 @@ func (d *redirect) linger(now time.Time) time.Duration {
 func (d *redirect) await(ctx context.Context) error {
 	others := false
 	for broker := range d.Image().Brokers() {
-		others = others || broker.ID != d.id && !broker.Fenced
+		others = others || (broker.ID != d.id && !broker.Fenced)
 	}
 	if !others {
 		return nil

@@ -296,7 +296,7 @@ func (s *security) newStores(c *config.Broker) (changed map[string]stores, failu
 	changed = map[string]stores{}
 	for _, listener := range slices.Sorted(maps.Keys(c.Protocols)) {
 		old := s.storesOf(listener)
-		if old.Settings == nil || !config.UsesTLS(c.Protocols[listener]) || old.server != nil && !listens(c, listener) {
+		if old.Settings == nil || !config.UsesTLS(c.Protocols[listener]) || (old.server != nil && !listens(c, listener)) {
 			continue
 		}
 		st, err := readStores(c, listener)

@@ -357,7 +357,7 @@ func overlap(a, b string) bool {
 		return host == "" || addr.IsUnspecified()
 	}
 	address := strings.NewReplacer("localhost", "127.0.0.1").Replace
-	return address(a) == address(b) || runtime.GOOS == "linux" && (everywhere(a) || everywhere(b))
+	return address(a) == address(b) || (runtime.GOOS == "linux" && (everywhere(a) || everywhere(b)))
 }
 
 // checkHTTP checks the settings of the HTTP listener and its console.

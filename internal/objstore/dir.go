@@ -265,7 +265,7 @@ func (d *Dir) list(ctx context.Context, dir, prefix string, each func(Object)) e
 	}
 	for _, e := range entries {
 		key := dir + e.Name()
-		if key == "lost+found" || !strings.HasPrefix(key, prefix) && !strings.HasPrefix(prefix, key+"/") {
+		if key == "lost+found" || (!strings.HasPrefix(key, prefix) && !strings.HasPrefix(prefix, key+"/")) {
 			continue
 		}
 		info, err := os.Stat(filepath.Join(d.root, key))

@@ -73,7 +73,7 @@ var StorageClasses = []string{"STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIG
 // ParseEndpoint reports false unless the text is the URL of a server, without a user or a path.
 func ParseEndpoint(text string) (*url.URL, bool) {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, false
 	}
 	return u, u.Hostname() != "" && u.User == nil && u.RequestURI() == "/"

@@ -131,7 +131,7 @@ func (f *Filter) AppendTo(dst []byte, b Batch, o *FilterOptions, keep func(offse
 	}
 	r.Kept = len(f.kept)
 	horizon := o.setsHorizon(b, tombstones)
-	if r.Kept == 0 || r.Kept == r.Read && !horizon {
+	if r.Kept == 0 || (r.Kept == r.Read && !horizon) {
 		return f.end(dst, b, o, r, r.Kept > 0)
 	}
 	options := OptionsOf(b)
@@ -265,7 +265,7 @@ func (f *Filter) inTwoPasses(dst []byte, b Batch, o *FilterOptions, keep func(of
 	}
 	legacy := b.Magic() < 2
 	horizon := o.setsHorizon(b, tombstones)
-	if out.Kept == 0 || out.Kept == out.Read && !horizon && !legacy {
+	if out.Kept == 0 || (out.Kept == out.Read && !horizon && !legacy) {
 		return f.end(dst, b, o, out, out.Kept > 0)
 	}
 	options := legacyOptions(b, first)

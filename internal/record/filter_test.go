@@ -58,11 +58,11 @@ func TestFilter(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if left.BaseOffset() != 100 || left.LastOffset() != 104 || r.LastOffset != 104 || left.ProducerID() != 7 || left.ProducerEpoch() != 3 ||
-			left.BaseSequence() != 40 || left.LastSequence() != 44 || int(left.Count()) != size || left.Codec() != c && size > 0 {
+			left.BaseSequence() != 40 || left.LastSequence() != 44 || int(left.Count()) != size || (left.Codec() != c && size > 0) {
 			t.Errorf("%s: offsets %d to %d, producer %d in epoch %d with sequences %d to %d, %d records", name, left.BaseOffset(), left.LastOffset(),
 				left.ProducerID(), left.ProducerEpoch(), left.BaseSequence(), left.LastSequence(), left.Count())
 		}
-		if at, ok := left.DeleteHorizon(); ok != (wantHorizon >= 0) || ok && at != wantHorizon {
+		if at, ok := left.DeleteHorizon(); ok != (wantHorizon >= 0) || (ok && at != wantHorizon) {
 			t.Errorf("%s: delete horizon %d %v, want %d", name, at, ok, wantHorizon)
 		}
 		newest := NoTimestamp
@@ -202,10 +202,10 @@ func TestFilterLegacy(t *testing.T) {
 		if err := left.Check(); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if left.Magic() != 2 || left.BaseOffset() != c.first || left.LastOffset() != c.last || r.LastOffset != c.last || left.Codec() != codec.Gzip && r.Kept > 0 {
+		if left.Magic() != 2 || left.BaseOffset() != c.first || left.LastOffset() != c.last || r.LastOffset != c.last || (left.Codec() != codec.Gzip && r.Kept > 0) {
 			t.Errorf("%s: magic %d, %v, offsets %d to %d", name, left.Magic(), left.Codec(), left.BaseOffset(), left.LastOffset())
 		}
-		if h, ok := left.DeleteHorizon(); ok != (c.horizon >= 0) || ok && h != c.horizon {
+		if h, ok := left.DeleteHorizon(); ok != (c.horizon >= 0) || (ok && h != c.horizon) {
 			t.Errorf("%s: horizon %d %v", name, h, ok)
 		}
 		if c.b.TimestampType() == LogAppendTime && left.TimestampType() != LogAppendTime {

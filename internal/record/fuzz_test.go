@@ -190,7 +190,7 @@ func FuzzFilter(f *testing.F) {
 		}
 		out = out[6:]
 		if err != nil || len(out) == 0 {
-			if len(out) > 0 || err == nil && (len(want) > 0 || keepEmpty) {
+			if len(out) > 0 || (err == nil && (len(want) > 0 || keepEmpty)) {
 				t.Fatalf("%d bytes, %v, %d records wanted", len(out), err, len(want))
 			}
 			return

@@ -79,7 +79,7 @@ func checkReaders(t *testing.T, b record.Batch, count int) {
 	recordtest.Bounded(t, "Skim", func() {
 		next, last := kafka.Offset(0), ""
 		for r, err := range b.Skim() {
-			if err != nil || r.Offset != next || b.Magic() > 0 && r.Timestamp != 1000+next {
+			if err != nil || r.Offset != next || (b.Magic() > 0 && r.Timestamp != 1000+next) {
 				t.Fatalf("record %d: %v", next, err)
 			}
 			next, last = next+1, string(r.Key)
@@ -159,7 +159,7 @@ func TestKeysOfAllSizes(t *testing.T) {
 			if _, known := ids[string(id)]; !known {
 				ids[string(id)] = i
 			}
-			if id == nil || ids[string(id)] != i || len(ids) != i+1 || len(key) <= 64<<10 && !bytes.Equal(id, key) {
+			if id == nil || ids[string(id)] != i || len(ids) != i+1 || (len(key) <= 64<<10 && !bytes.Equal(id, key)) {
 				t.Errorf("a key of %d bytes has a wrong ID of %d bytes", len(key), len(id))
 			}
 			seen++

@@ -350,7 +350,7 @@ func (v *Validated) content(o *Options) error {
 		return kerr.InvalidRecord.With("Compressed outer record has more than one batch")
 	}
 	target := o.Codec
-	if target == ProducerCodec || source == codec.None && first.Control() {
+	if target == ProducerCodec || (source == codec.None && first.Control()) {
 		target = source // compress control records only if they already were
 	}
 	for i := range v.Batches {

@@ -243,8 +243,8 @@ func (c *checker) look(raw *rawRecord) bool {
 	}
 	// As in Kafka, the subtractions may overflow.
 	late := c.o.Now - timestamp
-	if c.needKey && raw.keySize < 0 || c.refuseTime ||
-		c.checkTime && timestamp != NoTimestamp && (late > c.o.TimestampBeforeMax || -late > c.o.TimestampAfterMax) {
+	if (c.needKey && raw.keySize < 0) || c.refuseTime ||
+		(c.checkTime && timestamp != NoTimestamp && (late > c.o.TimestampBeforeMax || -late > c.o.TimestampAfterMax)) {
 		c.refuse(c.baseOffset+int64(raw.offsetDelta), timestamp, raw.keySize, raw.valueSize)
 	} else {
 		c.largest = max(c.largest, timestamp)

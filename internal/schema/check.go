@@ -89,7 +89,7 @@ type checker struct {
 func (c *checker) fields(fields []shapeField) {
 	for i := range fields {
 		f := &fields[i]
-		if c.version < f.lo || c.version > f.hi || f.tagged && c.version >= f.tagLo && c.version <= f.tagHi {
+		if c.version < f.lo || c.version > f.hi || (f.tagged && c.version >= f.tagLo && c.version <= f.tagHi) {
 			continue
 		}
 		c.value(f, c.flexible, false)

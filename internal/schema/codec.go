@@ -179,7 +179,7 @@ func (r *Reader) stringOver(old string, flexible bool) string {
 		n, at = n+1, 1
 	}
 	if end := at + len(old); end <= len(r.src) && string(r.src[at:end]) == old &&
-		(flexible && n < 0x80 && int(r.src[0]) == n || !flexible && int(binary.BigEndian.Uint16(r.src)) == n) {
+		((flexible && n < 0x80 && int(r.src[0]) == n) || (!flexible && int(binary.BigEndian.Uint16(r.src)) == n)) {
 		r.src = r.src[end:]
 		return old
 	}

@@ -65,7 +65,7 @@ func TestMessages(t *testing.T) {
 			b := v.bytes(t)
 			where := v.Name + " " + v.Type + " " + v.Case
 			m := v.message()
-			if file != "messages-removed" || LookupAPI(v.API) != nil && v.Name != "AlterPartition" {
+			if file != "messages-removed" || (LookupAPI(v.API) != nil && v.Name != "AlterPartition") {
 				cost, err := v.check(b)
 				if err != nil || cost < len(b) {
 					t.Errorf("%s v%d: %v, cost %d of %d bytes", where, v.Version, err, cost, len(b))
@@ -174,7 +174,7 @@ func TestAPIs(t *testing.T) {
 			a.Broker != strings.Contains(l, "broker") || a.Controller != strings.Contains(l, "controller") {
 			t.Errorf("%+v, want %+v", a, r)
 		}
-		if want := r.Min; a.Advertised != want && r.API != 0 || r.API == 0 && a.Advertised != 0 {
+		if want := r.Min; (a.Advertised != want && r.API != 0) || (r.API == 0 && a.Advertised != 0) {
 			t.Errorf("%s advertises %d", a.Name, a.Advertised)
 		}
 		if RequestForKey(r.API, r.Max) == nil || RequestForKey(r.API, r.Max).ResponseKind() == nil || RequestForKey(r.API, r.MaxUnstable+1) != nil {

@@ -155,7 +155,7 @@ func (s *backupScript) checkDropped(before, after *restoredPoint) {
 	s.east.c.Stats["copies dropped"]++
 	kept := false
 	for log, batches := range after.dropped { // in any order
-		kept = kept || log.Topic == scratch && begins(before.batches[name], batches)
+		kept = kept || (log.Topic == scratch && begins(before.batches[name], batches))
 	}
 	require(kept && (after.Has(backup.Forked) || after.Has(backup.Deleted)), "B8: point %s has lost records of %v in silence", after.ID, name)
 }
@@ -284,7 +284,7 @@ func (s *backupScript) checkWhole(p *restoredPoint, stays map[*work]bool, visibl
 		for _, to := range inTransactions[:2] {
 			n := count(visible[to], w.name)
 			whole := n == count(w.wrote, to) || p.behind[to.String()]
-			require(stays[w] && whole || !stays[w] && n == 0, "B1: %s is torn in %v", w.name, to)
+			require((stays[w] && whole) || (!stays[w] && n == 0), "B1: %s is torn in %v", w.name, to)
 		}
 	}
 	got := lastBalances(visible[table])

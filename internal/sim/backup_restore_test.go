@@ -244,7 +244,7 @@ func (m *restoreScript) Request(address string, req kmsg.Request, timeout time.D
 	if finishes && m.beforeFinish != nil {
 		m.beforeFinish()
 	}
-	if due := s.oneIn(60) || appends && s.oneIn(8) || finishes && s.oneIn(2); due && m.left > 0 && s.strikes("restore") {
+	if due := s.oneIn(60) || (appends && s.oneIn(8)) || (finishes && s.oneIn(2)); due && m.left > 0 && s.strikes("restore") {
 		m.left, m.struck = m.left-1, true
 		wait := m.Go(func() { m.during(m.strike) })
 		if s.oneIn(2) {
@@ -376,7 +376,7 @@ func (m *restoreScript) compare() string {
 			}
 		}
 		// A replica that joins the ISR late may forget a start within a batch, as in Kafka.
-		require(exact == len(p.Replicas) || exact > 0 && m.struck, "only %d replicas of %v start at %d", exact, want.Name(), want.Start)
+		require(exact == len(p.Replicas) || (exact > 0 && m.struck), "only %d replicas of %v start at %d", exact, want.Name(), want.Start)
 	}
 	return ""
 }

@@ -99,7 +99,7 @@ func (s *backupScript) spoil(resp *kmsg.FetchResponse) {
 			continue
 		}
 		p.RecordBatches = p.RecordBatches[:before]
-		fails := s.unreadable.answer == answersError || s.unreadable.answer == answersErrorOrNothing && s.oneIn(2)
+		fails := s.unreadable.answer == answersError || (s.unreadable.answer == answersErrorOrNothing && s.oneIn(2))
 		if before == 0 && fails {
 			p.ErrorCode = kerr.KafkaStorageError.Code
 		}

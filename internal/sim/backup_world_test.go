@@ -92,7 +92,7 @@ func (p *backupProcess) Request(address string, req kmsg.Request, timeout time.D
 	if err := p.step(400); err != nil {
 		return nil, err
 	}
-	if notesEnds := req.Key() == kmsg.ListOffsets.Int16(); s.slowRequests && (s.oneIn(50) || notesEnds && s.oneIn(4)) {
+	if notesEnds := req.Key() == kmsg.ListOffsets.Int16(); s.slowRequests && (s.oneIn(50) || (notesEnds && s.oneIn(4))) {
 		p.Sleep(s.upTo(500 * time.Millisecond))
 	}
 	if fetch, ok := req.(*kmsg.FetchRequest); ok {

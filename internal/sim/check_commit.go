@@ -83,7 +83,7 @@ func (k *commitCheck) observe(n *raftNode, s *raft.Status) {
 		}
 		e, ok := entryAt(m.durable, s.HighWatermark-1)
 		before, had := entryAt(k.lost[m.key()], s.HighWatermark-1)
-		if ok && e.epoch == want.epoch || had && before.epoch == want.epoch || m.log != nil && m.log.StartOffset() >= s.HighWatermark {
+		if (ok && e.epoch == want.epoch) || (had && before.epoch == want.epoch) || (m.log != nil && m.log.StartOffset() >= s.HighWatermark) {
 			have++
 		}
 	}

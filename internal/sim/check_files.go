@@ -109,7 +109,7 @@ func (d *partitions) isCommitted(id int32, r ledgerRecord) bool {
 // outlastsCleaners reports whether no cleaner may have removed a record so far.
 func (d *partitions) outlastsCleaners(id int32, r ledgerRecord, live map[string]kafka.Offset) bool {
 	at, ok := live[r.key]
-	return r.offset >= d.cleaned[id] || ok && at == r.offset
+	return r.offset >= d.cleaned[id] || (ok && at == r.offset)
 }
 
 // violation describes what is wrong with a replica. at names the records, if it isn't empty.
@@ -195,7 +195,7 @@ func (n *raftNode) flippedBatch(tp kafka.TopicPartition, b record.Batch) *record
 // wrongRecord returns nil if a replica's records are committed ones, in their order.
 func (d *partitions) wrongRecord(n *raftNode, id int32, got []ledgerRecord) *recordViolation {
 	for i, r := range got {
-		if !d.isCommitted(id, r) || i > 0 && r.offset <= got[i-1].offset {
+		if !d.isCommitted(id, r) || (i > 0 && r.offset <= got[i-1].offset) {
 			return n.violation(ownOffset(id, r.offset), "D2", "has a wrong record at offset %d", r.offset)
 		}
 	}
@@ -211,7 +211,7 @@ func (d *partitions) returnedRecord(n *raftNode, id int32, want, got []ledgerRec
 		switch _, visible := gotLive[r.key]; {
 		case visible && !wanted:
 			return n.violation(ownOffset(id, r.offset), "R3", "shows the deleted or aborted record at offset %d", r.offset)
-		case wanted && !visible || len(gotOpen[r.producer]) != len(wantOpen[r.producer]):
+		case (wanted && !visible) || len(gotOpen[r.producer]) != len(wantOpen[r.producer]):
 			return n.violation(ownOffset(id, r.offset), "R3", "lacks a marker of the producer at offset %d", r.offset)
 		}
 	}
@@ -237,7 +237,7 @@ func (d *partitions) checkHealed() {
 	if w.failed != nil || w.abandoned {
 		return
 	}
-	if lost := d.lostLastLeader(); v == nil && lost != nil || v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName) {
+	if lost := d.lostLastLeader(); (v == nil && lost != nil) || (v != nil && v.Invariant == "R8" && slices.Contains(lost, topicName)) {
 		w.Abandon(lastLeaderLost)
 	} else if v != nil && v.Invariant == "R8" && d.lacksSource() {
 		w.Abandon(noSource)
@@ -322,7 +322,7 @@ func (d *partitions) unhealed() *recordViolation {
 			if v == nil && !p.InISR(m) {
 				v = n.violation(ownRange(id, 0, 0), "R8", "is not in sync")
 			}
-			if v == nil || v.Invariant == "R8" && d.lostTail(id, &p) {
+			if v == nil || (v.Invariant == "R8" && d.lostTail(id, &p)) {
 				continue
 			}
 			v.Text += fmt.Sprintf("; own fault %v, leader %d, ISR %v", d.faulty(m, id), p.Leader, p.ISR)

@@ -121,7 +121,7 @@ func (k *floorCheck) checkElection(was *metadata.Partition, winner kafka.BrokerI
 		}
 		return
 	}
-	if !k.node(winner).up || eligible && !was.Incomplete(winner) {
+	if !k.node(winner).up || (eligible && !was.Incomplete(winner)) {
 		return // Kafka's own election
 	}
 	if !k.commanded || k.compares {

@@ -186,7 +186,7 @@ func (c *controlling) proposed(records [][]byte) {
 func (c *controlling) checkFencing(id kafka.BrokerID, epoch kafka.BrokerEpoch) {
 	w, n, last := c.b.n.c.w, c.b.n.c.node(id), c.beats[id]
 	// Like Kafka, the controller obeys a heartbeat even if a newer one is already waiting.
-	if q, ok := c.request.(*kmsg.BrokerHeartbeatRequest); ok && q.WantFence || last.leave || last.epoch != epoch {
+	if q, ok := c.request.(*kmsg.BrokerHeartbeatRequest); (ok && q.WantFence) || last.leave || last.epoch != epoch {
 		return
 	}
 	alive := n.up && n.broker.lifecycle.Epoch() == epoch && n.broker.lifecycle.State() == lifecycle.Running
@@ -231,7 +231,7 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 			cluster.Stats["impaired replicas bypassed"]++
 			continue
 		}
-		if k := c.b.contact(n); n == c.b.n || k.silent.Before(w.Now) && k.apart.Before(w.Now) {
+		if k := c.b.contact(n); n == c.b.n || (k.silent.Before(w.Now) && k.apart.Before(w.Now)) {
 			w.Fail("L1", "controller %d takes broker %d out of an ISR, but heard it %v ago", c.b.n.id, id, w.Now.Sub(k.heard))
 		}
 		switch witnesses := slices.DeleteFunc(slices.Clone(was.ISR), func(o kafka.BrokerID) bool { return o == id || !c.mayHaveReported(o, n) }); {
@@ -315,7 +315,7 @@ func (b *broker) isr(r *replica.Replica) (isr []kafka.BrokerID, remain int) {
 func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 	c, silence := b.n.c, b.n.silence()
 	inTouch := func() bool {
-		return silence == 0 || c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.graceEnd) || b.n.active && b.n.role.Voters.Len() == 1
+		return silence == 0 || (c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.graceEnd)) || (b.n.active && b.n.role.Voters.Len() == 1)
 	}
 	if inTouch() {
 		return nil

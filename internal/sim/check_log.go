@@ -41,7 +41,7 @@ func (k *logCheck) appended(n *raftNode, e entry, before kafka.LeaderEpoch) {
 	at := place{e.base, e.epoch}
 	is := batchSeen{e.last, e.sum, before}
 	was, ok := k.known[at]
-	if ok && (was.last != is.last || was.sum != is.sum || was.before >= 0 && before >= 0 && was.before != before) {
+	if ok && (was.last != is.last || was.sum != is.sum || (was.before >= 0 && before >= 0 && was.before != before)) {
 		k.c.w.Fail("K2", "node %d has another batch at offset %d of epoch %d: %+v, not %+v", n.id, e.base, e.epoch, is, was)
 	}
 	if !ok || was.before < 0 {
@@ -50,7 +50,7 @@ func (k *logCheck) appended(n *raftNode, e entry, before kafka.LeaderEpoch) {
 }
 
 func (k *logCheck) observe(n *raftNode, s *raft.Status) {
-	if s.Role != raft.Leader || n.role.Role == raft.Leader && n.role.Epoch == s.Epoch {
+	if s.Role != raft.Leader || (n.role.Role == raft.Leader && n.role.Epoch == s.Epoch) {
 		return
 	}
 	at := n.log.StartOffset()

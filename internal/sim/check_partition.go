@@ -239,7 +239,7 @@ func (k *partitionCheck) look(b *broker) {
 		}
 		end := r.Log().EndOffset()
 		p.longest = max(p.longest, end)
-		if hw == p.highWatermark && end == p.end && (leads && p.leads == epoch || !leads && p.leads < 0) {
+		if hw == p.highWatermark && end == p.end && ((leads && p.leads == epoch) || (!leads && p.leads < 0)) {
 			continue // nothing has changed since the previous step
 		}
 		state, ok := k.partition(id)

@@ -127,7 +127,7 @@ func (k *preVoteCheck) observe(n *raftNode, s *raft.Status) {
 		}
 		k.epochs[n.key()], k.granted[n.id] = s.Epoch, nil
 	}
-	if s.Role != raft.Leader || n.role.Role == raft.Leader && n.role.Epoch == s.Epoch {
+	if s.Role != raft.Leader || (n.role.Role == raft.Leader && n.role.Epoch == s.Epoch) {
 		return
 	}
 	switch {

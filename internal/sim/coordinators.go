@@ -226,7 +226,7 @@ func (x *shard[S]) turn() {
 		return
 	}
 	at := x.run.Deadline()
-	if at.IsZero() || !x.due.IsZero() && !at.Before(x.due) {
+	if at.IsZero() || (!x.due.IsZero() && !at.Before(x.due)) {
 		return
 	}
 	x.due = at

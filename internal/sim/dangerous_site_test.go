@@ -161,7 +161,7 @@ func (s *site) rest() {
 			}
 		}
 		behind := slices.ContainsFunc(s.nodes, func(n *raftNode) bool {
-			return n.up == image.Broker(n.id).Fenced || n.up && n.broker.image.Provenance().Offset < image.Provenance().Offset
+			return n.up == image.Broker(n.id).Fenced || (n.up && n.broker.image.Provenance().Offset < image.Provenance().Offset)
 		})
 		if !behind {
 			s.sleep(600 * time.Millisecond)

@@ -63,7 +63,7 @@ func (f FileFault) String() string { return f.Broker + "/" + f.Segment + "/" + f
 func (d *partitions) losesFiles() bool { return d.cfg.Files.Every > 0 }
 
 func (d *partitions) hasKeepers() bool {
-	return len(d.cfg.Files.Faults) > 0 || d.losesFiles() && d.cfg.Operations.RotEvery > 0
+	return len(d.cfg.Files.Faults) > 0 || (d.losesFiles() && d.cfg.Operations.RotEvery > 0)
 }
 
 // keeper returns the keeper of a partition, or nil if that doesn't exist yet.

@@ -106,7 +106,7 @@ func (k lossKind) configure(r *rand.Rand, c *RaftConfig, d *DataConfig) {
 	producersOnly(d)
 	d.Partitions, d.MinISR, d.BusyEvery, d.Outages, d.Timeouts = 1+r.IntN(2), 2, 0, OutagesConfig{}, shortTimeouts
 	d.ProduceEvery, d.RecordSize, d.SegmentBytes = 100*time.Millisecond, 40, int32(600+r.IntN(1000))
-	if k.transactional || k.files.Policy != "" && r.IntN(4) == 0 {
+	if k.transactional || (k.files.Policy != "" && r.IntN(4) == 0) {
 		d.TxnProducers, d.HighEpochs, d.Late = 1, false, 0
 	}
 	o := d.Operations

@@ -92,7 +92,7 @@ func (b *blackout) cutPower() {
 		defer b.sleep(longTimeouts.Session + 2*time.Second)
 	}
 	for _, n := range b.nodes {
-		if !n.up || spared && n.id == 1 {
+		if !n.up || (spared && n.id == 1) {
 			continue
 		}
 		switch fate := b.rand.IntN(12); {

@@ -79,7 +79,7 @@ func (p *idempotent) step() {
 	w.After(p.d.pace(r), p.step)
 	n := p.d.leader(p.partition)
 	switch {
-	case n == nil || p.failed && p.waiting > 0:
+	case n == nil || (p.failed && p.waiting > 0):
 	case p.producer == kafka.NoProducerID:
 		if p.waiting == 0 {
 			p.init(n)
@@ -91,7 +91,7 @@ func (p *idempotent) step() {
 			b.again = true
 			p.send(n, b)
 		}
-	case len(p.batches) == 0 || len(p.batches) < inFlight && p.known && !p.batches[0].again:
+	case len(p.batches) == 0 || (len(p.batches) < inFlight && p.known && !p.batches[0].again):
 		p.send(n, p.batch(n))
 	}
 }

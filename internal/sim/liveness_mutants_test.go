@@ -45,7 +45,7 @@ var livenessMutants = []mutantOf[simulation]{
 		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR) &&`, `len(fit) >= 2 &&`},
 	}, tried((*trial).slowDisk)},
 	{"BypassWithoutProof", "only a disk that has proved to be faster takes over", []mutant.Edit{
-		{"cluster/liveness/disks.go", `return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)`, `return !d.Impaired`},
+		{"cluster/liveness/disks.go", `return d.Probed && !d.Impaired && (bad.Full || (bad.Slow && d.Lag*farSlower <= bad.Lag))`, `return !d.Impaired`},
 	}, tried((*trial).allDisksSlow)},
 	{"BypassInSameEpoch", "a bypass begins a new leader epoch", []mutant.Edit{
 		{"cluster/controller/impaired.go", `if r != nil && r.Leader == noLeaderChange {`, `if false {`},

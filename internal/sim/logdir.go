@@ -44,7 +44,7 @@ func (d *partitions) logError(r *rand.Rand) {
 	}
 	left := 1 + r.IntN(10)
 	n.disk.SetFault(func(op memfs.Op) error {
-		if n.broker != b || op.Kind != memfs.OpWrite && op.Kind != memfs.OpSync || !strings.HasPrefix(op.Name, "logs/") || path.Ext(op.Name) != ".log" {
+		if n.broker != b || (op.Kind != memfs.OpWrite && op.Kind != memfs.OpSync) || !strings.HasPrefix(op.Name, "logs/") || path.Ext(op.Name) != ".log" {
 			return nil
 		}
 		if op.Kind == memfs.OpWrite && path.Dir(op.Name) == b.failedLog {
@@ -350,7 +350,7 @@ func (d *partitions) rotActive(r *rand.Rand) { d.rotSegment(r, true) }
 func (d *partitions) rotSegment(r *rand.Rand, active bool) {
 	n, id := d.c.anyNode(r), int32(r.IntN(d.cfg.Partitions))
 	l := n.logOf(id)
-	if l == nil || d.c.w.Now.Before(n.paused) || d.hasKeepers() && !d.mayLose(n, id) {
+	if l == nil || d.c.w.Now.Before(n.paused) || (d.hasKeepers() && !d.mayLose(n, id)) {
 		return
 	}
 	d.c.inspect(func() error {
@@ -408,7 +408,7 @@ func (d *partitions) holds(n *raftNode, id int32, s storedSegment, start kafka.O
 		return false
 	}
 	for i, o := range segments {
-		if !o.whole && (o.base < s.end && s.base < o.end || i >= len(segments)-2) {
+		if !o.whole && ((o.base < s.end && s.base < o.end) || i >= len(segments)-2) {
 			return false
 		}
 	}
@@ -594,7 +594,7 @@ func (t *task) scrubOptions() *scrub.Options {
 		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask, Primary: b.standby,
 		Repaired: func(*storage.Log) {
 			left := d.lastTxn().Sub(d.c.w.Now)
-			d.repairedLate = d.repairedLate || left < 2*time.Second && (left > 0 || d.refusedWhenCalm)
+			d.repairedLate = d.repairedLate || (left < 2*time.Second && (left > 0 || d.refusedWhenCalm))
 		},
 	}
 }
@@ -803,7 +803,7 @@ func (d *partitions) lastCopies(n *raftNode, l *storage.Log) offsetRange {
 		if o == n && d.cfg.Files.Disk == diskReplaced {
 			continue
 		}
-		lostFile = lostFile || o != n && o.lostFile(tp)
+		lostFile = lostFile || (o != n && o.lostFile(tp))
 		for _, s := range slices.Concat(d.segmentsOf(o, "logs/"+tp.String()), d.segmentsOf(o, "logs2/"+tp.String())) {
 			for b := range s.intactBatches() {
 				ends[b.BaseOffset()] = b.NextOffset()

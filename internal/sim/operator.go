@@ -129,7 +129,7 @@ func (d *partitions) lostTail(id int32, p *metadata.Partition) bool {
 	whole := false // some replica has all committed records
 	for _, m := range p.Replicas {
 		n := d.c.node(m)
-		if l := n.logOf(id); l == nil || m != p.Leader && l.EndOffset() > findings[first].First {
+		if l := n.logOf(id); l == nil || (m != p.Leader && l.EndOffset() > findings[first].First) {
 			return false
 		}
 		whole = whole || d.checkFiles(n, id) == nil

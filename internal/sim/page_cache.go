@@ -33,7 +33,7 @@ func (n *raftNode) dropCacheLater(life int) {
 	w.After(2*time.Second+upTo(w.Rand("page cache"), 6*time.Second), func() {
 		switch {
 		case n.life > life: // it has had a reboot or another error since
-		case n.life < life || n.up && n.broker != nil && !n.broker.wroteAgain:
+		case n.life < life || (n.up && n.broker != nil && !n.broker.wroteAgain):
 			n.dropCacheLater(life)
 		case n.up:
 			n.c.Stats["page caches emptied"]++

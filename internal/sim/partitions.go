@@ -368,7 +368,7 @@ func (p *producer) produce() {
 	partition := int32(r.IntN(p.d.cfg.Partitions))
 	n := p.d.leader(partition)
 	idle := p.d.c.calm && p.d.losesFiles() && r.IntN(5) > 0 // few records are enough then
-	if n == nil || idle || p.d.calmAcks > 0 && p.d.farBehind(partition) || p.acks == 1 && p.d.farAhead(n, partition) {
+	if n == nil || idle || (p.d.calmAcks > 0 && p.d.farBehind(partition)) || (p.acks == 1 && p.d.farAhead(n, partition)) {
 		w.After(100*time.Millisecond, p.produce)
 		return
 	}

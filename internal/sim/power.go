@@ -16,7 +16,7 @@ func (d *partitions) sparesUnsynced(n *raftNode) bool {
 	if !d.losesFiles() {
 		return true
 	}
-	if last := d.c.nodes[len(d.c.nodes)-1]; d.undeleting || d.cfg.Files.Disk != "" && last != n && !d.hasCaughtUp(last) {
+	if last := d.c.nodes[len(d.c.nodes)-1]; d.undeleting || (d.cfg.Files.Disk != "" && last != n && !d.hasCaughtUp(last)) {
 		return false
 	}
 	for id := range int32(d.cfg.Partitions) {

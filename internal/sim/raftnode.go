@@ -402,7 +402,7 @@ func (n *raftNode) start() {
 		Rand:   w.Rand(fmt.Sprintf("raft %d", n.id)),
 		Log:    n.logger(),
 		Rewind: n.takeRewind(),
-		Lost:   func() bool { return n.short || n.emptied && !n.c.cfg.Storage },
+		Lost:   func() bool { return n.short || (n.emptied && !n.c.cfg.Storage) },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
 		Background: func(work func() error, done func(error) error) error {
 			w.After(time.Duration(w.Rand("loading").IntN(3000))*time.Millisecond, func() {
@@ -705,7 +705,7 @@ func (n *raftNode) crashWith(lossless, power bool) {
 // endProcess forgets the process. The caller decides what becomes of the disk.
 func (n *raftNode) endProcess(power bool) {
 	n.failing = false
-	n.lostEnds = n.lostEnds || n.broker != nil && n.broker.erasedKeptLogs()
+	n.lostEnds = n.lostEnds || (n.broker != nil && n.broker.erasedKeptLogs())
 	n.up, n.dark = false, !power
 	n.c.net.ended(n.id, power)
 	n.replica, n.broker = nil, nil

@@ -26,10 +26,10 @@ func (c *RaftCluster) reconfigurations(until time.Time) {
 		old, ok := l.role.Voters.Get(n.id)
 		lost := ok && old.Key != n.key()
 		switch {
-		case !ok || lost && r.IntN(3) == 0:
+		case !ok || (lost && r.IntN(3) == 0):
 			// If the lost voter is still there, the leader must refuse.
 			c.addVoter(l, n, r.IntN(2) == 0, func(int16) {})
-		case lost || l.role.Voters.Len() > 2 && c.cfg.ReplaceEvery == 0:
+		case lost || (l.role.Voters.Len() > 2 && c.cfg.ReplaceEvery == 0):
 			c.removeVoter(l, old.Key, func(int16) {})
 		}
 	})

@@ -148,12 +148,12 @@ func (s *scenario) heldBy(nodes []*raftNode) (held []creation) {
 				continue
 			}
 			e, inLog := entryAt(n.durable, t.at.Offset)
-			has = has || inLog && e.epoch == t.at.Epoch || t.at.Offset < n.log.StartOffset() && s.committed(t)
+			has = has || (inLog && e.epoch == t.at.Epoch) || (t.at.Offset < n.log.StartOffset() && s.committed(t))
 			last := s.commit.of[n.log.StartOffset()-1].epoch
 			if k := len(n.durable); k > 0 {
 				last = n.durable[k-1].epoch
 			}
-			outdated = outdated || last > t.at.Epoch && !s.committed(t)
+			outdated = outdated || (last > t.at.Epoch && !s.committed(t))
 		}
 		if has && !outdated {
 			held = append(held, t)

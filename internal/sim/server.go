@@ -100,7 +100,7 @@ func (s *serverConn) written() {
 
 func (s *serverConn) handle(f frame) {
 	a := s.table.Lookup(f.key)
-	if a == nil || f.key != 18 && (f.version < a.Min || f.version > a.Max) {
+	if a == nil || (f.key != 18 && (f.version < a.Min || f.version > a.Max)) {
 		s.k.client.n.w.Fail("X1", "%v: request %d v%d is not served", s.k, f.key, f.version)
 		return
 	}

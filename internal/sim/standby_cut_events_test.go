@@ -282,7 +282,7 @@ func (e *cutEvents) checkCredits(at *side, stays map[*work]bool) {
 	for _, w := range s.transactions {
 		require(!stays[w] || !slices.Contains(before, w.name) || slices.Contains(visible, w.name), "X11: the restored topic has lost %s", w.name)
 		require(stays[w] || !slices.Contains(visible, w.name), "X11: %s is aborted, but committed in the restored topic", w.name)
-		e.torn = e.torn || stays[w] && count(visible, w.name) < count(w.wrote, kafka.TopicPartition{Topic: credits})
+		e.torn = e.torn || (stays[w] && count(visible, w.name) < count(w.wrote, kafka.TopicPartition{Topic: credits}))
 		if !stays[w] && slices.Contains(before, w.name) {
 			s.east.c.Stats["kept commits aborted"]++
 		}

@@ -232,7 +232,7 @@ func (m *tiering) read(n *raftNode, offset kafka.Offset, committed int8) kafka.O
 		for n.hadFault(log.Partition()) && len(want) > 0 && want[0].NextOffset() <= min(m.expired, got.BaseOffset()) {
 			want = want[1:] // no repair can get records that the leader has deleted
 		}
-		if len(want) == 0 || want[0].before == nil && want[0].BaseOffset() > offset { // the oracle lacks the link
+		if len(want) == 0 || (want[0].before == nil && want[0].BaseOffset() > offset) { // the oracle lacks the link
 			return got.NextOffset()
 		}
 		require(own == want[0], "T5: n%d serves offset %d of epoch %d for offset %d", n.id, got.BaseOffset(), got.PartitionLeaderEpoch(), offset)

@@ -93,7 +93,7 @@ func (m *tiering) skipRecords() (full, short *raftNode) {
 	}
 	full, short = m.leader(), m.follower()
 	for _, n := range m.brokers {
-		if n == short || n != full && m.oneIn(2) {
+		if n == short || (n != full && m.oneIn(2)) {
 			m.refill(n)
 		}
 	}

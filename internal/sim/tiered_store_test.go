@@ -254,7 +254,7 @@ func (k catalogClient) Read(_ context.Context, _ int32, from remote.Position) (p
 	})
 	// A broker that has freed its copy reads the same records again.
 	known := k.position
-	if overtakes := from.TopicID == known.TopicID && page.Next.TopicID == known.TopicID && page.Next.Offset > known.Offset; err != nil || from != known && !overtakes {
+	if overtakes := from.TopicID == known.TopicID && page.Next.TopicID == known.TopicID && page.Next.Offset > known.Offset; err != nil || (from != known && !overtakes) {
 		return page, err
 	}
 	k.position = page.Next

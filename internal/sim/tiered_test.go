@@ -411,7 +411,7 @@ func (m *tiering) heal() {
 		start := m.leader().tiered().Log().LogStartOffset()
 		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool {
 			abandoned := s.State == tiered.CopyStarted && !m.unclean
-			return abandoned || s.State == tiered.DeleteStarted || s.Last < start && !s.Kept()
+			return abandoned || s.State == tiered.DeleteStarted || (s.Last < start && !s.Kept())
 		})
 	})
 	m.sleep(time.Second)

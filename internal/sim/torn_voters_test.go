@@ -26,7 +26,7 @@ func TestTornVoters(t *testing.T) {
 func (c *RaftCluster) tearVoter(r *rand.Rand) {
 	torn := c.victim(r)
 	// A log that loses its first batch counts as damaged, so wait until that has left the sector.
-	if !torn.up || !c.intact() || torn.log.StartOffset() == 0 && torn.log.Size() < 8192 {
+	if !torn.up || !c.intact() || (torn.log.StartOffset() == 0 && torn.log.Size() < 8192) {
 		return
 	}
 	all := r.IntN(2) == 0

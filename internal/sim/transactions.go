@@ -402,7 +402,7 @@ func (p *txnProducer) produce(to kafka.BrokerID, partition int32, id uint64) {
 		w.Log("%s wrote %d to partition %d at n%d: %d", p.txn.producer, id, partition, to, code)
 		if code != 0 {
 			p.d.c.Stats[fmt.Sprintf("transactional produce error %d", code)]++
-			p.d.refusedWhenCalm = p.d.refusedWhenCalm || p.d.c.calm && code == kerr.KafkaStorageError.Code
+			p.d.refusedWhenCalm = p.d.refusedWhenCalm || (p.d.c.calm && code == kerr.KafkaStorageError.Code)
 			p.unsure = true
 			if w.Rand("txns").IntN(2) == 0 {
 				p.again(p.find)

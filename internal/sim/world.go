@@ -296,7 +296,7 @@ type event struct {
 	f   func()
 }
 
-func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
+func (e *event) before(o *event) bool { return e.at < o.at || (e.at == o.at && e.seq < o.seq) }
 
 // eventQueue is a heap, which is faster than one based on package container/heap.
 type eventQueue []event

@@ -116,11 +116,11 @@ func storeDeletionsIfDue(v *View) *Command {
 	count, heldForLong := 0, false
 	for _, r := range v.Reports {
 		count += len(r.Deletions)
-		heldForLong = heldForLong || r.Deletions != nil && v.sourceNow()-r.Deletions[0].ObservedAt > ScaleTimeout(settleLimit, v.Image).Milliseconds()
+		heldForLong = heldForLong || (r.Deletions != nil && v.sourceNow()-r.Deletions[0].ObservedAt > ScaleTimeout(settleLimit, v.Image).Milliseconds())
 	}
 	outdated := v.State.Lists[pair.Deletions].Count > 0
 	paused := v.StateAge >= settleLimit+time.Duration(count)*perDeletion
-	if sourceLost := v.Peer == nil; sourceLost || paused && (heldForLong || outdated) {
+	if sourceLost := v.Peer == nil; sourceLost || (paused && (heldForLong || outdated)) {
 		return StoreDeletions(v)
 	}
 	return nil

@@ -75,6 +75,6 @@ func compactionEndedAfter(v *View) func(topic string, f pair.Fork) bool {
 		inherited := !hasOwnPolicy || noted(wasUnset+topic)
 		fileCompacted := noted(wasUnset) && defaults(v.StaticConfig).compacts()
 		defaultCompacted := own.compacts() || noted(wasCompact) || fileCompacted
-		return noted(wasCompact+topic) || inherited && defaultCompacted
+		return noted(wasCompact+topic) || (inherited && defaultCompacted)
 	}
 }

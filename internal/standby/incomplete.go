@@ -62,7 +62,7 @@ func MarkIncomplete(img *metadata.Image, reports []Report) {
 		r := &reports[i]
 		since, isNoted := noted[r.TopicIDPartition]
 		caughtUp := !r.CatchingUp && r.CaughtUpAt > since.CaughtUpAt
-		r.Incomplete = r.BeganEmpty || r.LostRecords || isNoted && !caughtUp
+		r.Incomplete = r.BeganEmpty || r.LostRecords || (isNoted && !caughtUp)
 	}
 }
 
@@ -97,7 +97,7 @@ func (v *View) incomplete(stored Incomplete) (next Incomplete, fresh bool) {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
 			// A partition begins in the first epoch of its cluster's term, unless it is restored.
 			isNew := t.Leaders[n].Epoch == v.Peer.State.FirstLeaderEpoch && !undelete.Has(v.Image, t.ID)
-			if _, isNoted := noted[id]; isNoted || !isNew && !v.State.CopyIncomplete {
+			if _, isNoted := noted[id]; isNoted || (!isNew && !v.State.CopyIncomplete) {
 				note(id)
 			}
 		}
@@ -130,7 +130,7 @@ func noteIncomplete(v *View) *Command {
 	stored := IncompleteOf(v.Image)
 	next, fresh := v.incomplete(stored)
 	shorter := len(next.Partitions) < len(stored.Partitions) || !slices.Equal(next.Absent, stored.Absent)
-	if fresh || shorter && v.StateAge >= time.Duration(len(stored.Partitions))*perEntry {
+	if fresh || (shorter && v.StateAge >= time.Duration(len(stored.Partitions))*perEntry) {
 		return &Command{State: new(v.State), Incomplete: &next}
 	}
 	return nil

@@ -91,7 +91,7 @@ func (v *View) revivals() (ready []Revival, waiting map[kafka.TopicID][]kafka.Br
 
 func awaitedBrokers(img *metadata.Image, f *undelete.Found, sources []undelete.Source) (away []kafka.BrokerID) {
 	for n, s := range sources {
-		mayLoseRecords := s.Missing || f.AtLeast == undelete.ForGood && !s.Complete
+		mayLoseRecords := s.Missing || (f.AtLeast == undelete.ForGood && !s.Complete)
 		for _, id := range f.Partitions[n].Replicas {
 			if mayLoseRecords && img.Broker(id) != nil && !slices.Contains(f.Answered, id) {
 				away = append(away, id)

@@ -332,7 +332,7 @@ func (c *Command) Lists() map[pair.List]any {
 	setList(lists, pair.Deletions, c.Deletions)
 	setList(lists, pair.KeptCuts, c.KeptCuts)
 	hasCopies := c.State.Role == pair.Standby || c.State.Role == pair.Promoting
-	if !hasCopies || c.Incomplete != nil && c.Incomplete.empty() {
+	if !hasCopies || (c.Incomplete != nil && c.Incomplete.empty()) {
 		lists[IncompleteList] = nil
 	} else if c.Incomplete != nil {
 		lists[IncompleteList] = c.Incomplete

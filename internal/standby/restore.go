@@ -73,7 +73,7 @@ func DecideRestore(v *RestoreView, o *RestoreOrder) RestoreDecision {
 		return r.RestoreDecision // the order was repeated, or a second tool was faster
 	}
 	r.plan()
-	refused := r.Obstacles != nil || r.Risks != nil && !o.AllowWiderAccess
+	refused := r.Obstacles != nil || (r.Risks != nil && !o.AllowWiderAccess)
 	switch {
 	case refused, o.Verb == PlanRestore:
 	case o.Verb != PrepareRestore && o.Verb != FinishRestore:

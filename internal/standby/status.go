@@ -129,7 +129,7 @@ func Describe(v *View) *Status {
 	if v.Peer != nil {
 		out.PeerRole = v.partner().Role
 	}
-	if out.PeerRole == pair.Standby && (v.Peer.State.SourceDiverged || out.AwaitsPeer && !v.Peer.Confirms(v.Image, s)) {
+	if out.PeerRole == pair.Standby && (v.Peer.State.SourceDiverged || (out.AwaitsPeer && !v.Peer.Confirms(v.Image, s))) {
 		add(&out.Problems, standbyIsNewer)
 	} else if out.AwaitsPeer {
 		add(&out.Problems, "This primary serves nobody until its peer confirms that it wasn't promoted. If the peer is gone, run highwater standby promote here.")

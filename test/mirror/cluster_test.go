@@ -193,7 +193,7 @@ func (c *cluster) awaitMembers(group string, n int) {
 	c.t.Helper()
 	wait.For(c.t, fmt.Sprintf("%d members of %s", n, group), func() error {
 		described, err := c.admin.DescribeGroups(c.t.Context(), group)
-		if g := described[group]; err == nil && (len(g.Members) != n || g.State != "Stable" && g.State != "Empty") {
+		if g := described[group]; err == nil && (len(g.Members) != n || (g.State != "Stable" && g.State != "Empty")) {
 			return fmt.Errorf("it has %d members in the state %q (error: %v)", len(g.Members), g.State, g.Err)
 		}
 		return err

@@ -321,7 +321,7 @@ func valueFormat(r *kgo.Record) string {
 	}
 	for _, h := range r.Headers {
 		// Highwater adds this header to positions, offset syncs and checkpoints. Java ignores it.
-		if h.Key != "highwater" || !strings.HasPrefix(r.Topic, "mm2-offset") && format != "a checkpoint" {
+		if h.Key != "highwater" || (!strings.HasPrefix(r.Topic, "mm2-offset") && format != "a checkpoint") {
 			format += " and the header " + h.Key
 		}
 	}

@@ -406,7 +406,7 @@ func (p *process) Stop() error {
 	}
 	var e *exec.ExitError
 	// A JVM terminated by SIGTERM exits with 128+15, which Kafka's scripts pass on.
-	if p.status == nil || errors.As(p.status, &e) && e.ExitCode() == 143 {
+	if p.status == nil || (errors.As(p.status, &e) && e.ExitCode() == 143) {
 		return nil
 	}
 	return fmt.Errorf("%s node %d stopped with %v:\n%s", p.software, p.id, p.status, tail(p.Output(), 4000))

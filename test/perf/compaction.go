@@ -36,7 +36,7 @@ func compaction(r *rival, o *options, put func(row string, value float64)) error
 			if err != nil {
 				return err
 			}
-			if i == 1 || i > 1 && c < cpu {
+			if i == 1 || (i > 1 && c < cpu) {
 				cpu, wall = c, w
 			}
 		}

@@ -244,7 +244,7 @@ func (o *options) softwares(out io.Writer) []peer.Software {
 	_, javaErr := exec.LookPath("java")
 	auto := o.kafka == "auto" && (!o.short || o.mirror)
 	switch {
-	case o.kafka == "yes" || auto && javaErr == nil:
+	case o.kafka == "yes" || (auto && javaErr == nil):
 		softwares = append(softwares, peer.Kafka)
 	case auto:
 		fmt.Fprintln(out, "no java here: Kafka is left out")

@@ -146,7 +146,7 @@ func (r *report) printTrials(w io.Writer) {
 		if g.times > 0 {
 			fmt.Fprintf(w, " ≥ %g times Kafka's", g.times)
 		}
-		if kafka > 0 && own > 0 && (own < g.times*kafka || g.share > 0 && own > g.share*kafka) {
+		if kafka > 0 && own > 0 && (own < g.times*kafka || (g.share > 0 && own > g.share*kafka)) {
 			fmt.Fprint(w, ": missed")
 		}
 		fmt.Fprintln(w)

@@ -180,7 +180,7 @@ func (l *load) transact() func(string, *kgo.Client) {
 	return func(name string, c *kgo.Client) {
 		end := func(how kgo.TransactionEndTry) error {
 			for {
-				if err := c.EndTransaction(ctx, how); err == nil || ctx.Err() != nil || errors.As(err, new(*kerr.Error)) && !kerr.IsRetriable(err) {
+				if err := c.EndTransaction(ctx, how); err == nil || ctx.Err() != nil || (errors.As(err, new(*kerr.Error)) && !kerr.IsRetriable(err)) {
 					return err
 				}
 				next() // the outcome is unknown
@@ -240,7 +240,7 @@ func (l *load) verify(primary *site, excused func(producer, value string) bool) 
 	for _, name := range producers {
 		log := primary.read(name, partitions)
 		for _, v := range acknowledged[name] {
-			if n := log[v]; n > 1 || n == 0 && !excused(name, v) {
+			if n := log[v]; n > 1 || (n == 0 && !excused(name, v)) {
 				l.t.Errorf("%s has %s %d times", name, v, n)
 			}
 		}

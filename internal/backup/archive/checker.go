@@ -191,7 +191,7 @@ func (k *Checker) Scrub(ctx context.Context, p *backup.Point, pace func(bytes, a
 	}
 	before := len(c.Flaws)
 	layers, err := c.verifyLists(ctx)
-	if err != nil || r.at.holes == nil && c.Flaws == nil {
+	if err != nil || (r.at.holes == nil && c.Flaws == nil) {
 		return err == nil, err
 	}
 	if expired, err := k.s.hasExpired(ctx, p.ID); expired || err != nil {

@@ -83,7 +83,7 @@ func (s *testStore) expectAllBut(id, object string, good []byte) (reported bool)
 		for offset, want := range s.batches[log.Topic][:log.End] {
 			has := slices.ContainsFunc(got[log.Topic], func(b []byte) bool { return bytes.Equal(b, want) })
 			named := slices.ContainsFunc(c.Holes(), func(h Hole) bool { return h.Log == log && h.From <= int64(offset) && int64(offset) < h.End })
-			if has == named || named && !bytes.Contains(content, want) {
+			if has == named || (named && !bytes.Contains(content, want)) {
 				s.t.Fatalf("without %s, offset %d of %s: restored %v, named %v", object, offset, log.Topic, has, named)
 			}
 		}

@@ -73,7 +73,7 @@ func planMerge(all []layerPack, needs claims, frozen map[int64]bool, level int, 
 	budget := min(int64(firstBudget)<<min(uint(level), fanOut), lastBudget) * packBytes
 	for scale := packBytes; ; scale /= 2 {
 		isSmall := func(p *layerPack) bool { return p.Size-p.Table < scale/smallFraction }
-		stays := func(m move) bool { return frozen[m.at.Copy] || m.at.Size >= scale/thinFraction && !isSmall(m.from) }
+		stays := func(m move) bool { return frozen[m.at.Copy] || (m.at.Size >= scale/thinFraction && !isSmall(m.from)) }
 		var first, last []move
 		for _, id := range ids {
 			head, tail := ends(byID[id], stays)
@@ -100,7 +100,7 @@ func ends(all []move, stays func(move) bool) (head, tail []move) {
 
 // appendUseful adds the moves of a partition, unless they would save no request.
 func appendUseful(to, moves []move, isSmall func(*layerPack) bool) []move {
-	if len(moves) == 0 || len(moves) == 1 && !isSmall(moves[0].from) {
+	if len(moves) == 0 || (len(moves) == 1 && !isSmall(moves[0].from)) {
 		return to
 	}
 	to = append(to, moves...)

@@ -32,7 +32,7 @@ func (j *job) stop() {
 // await reports whether a job gets done before it has run for some time. 0 waits for any time.
 func (r *runner) await(j *job, limit time.Duration) bool {
 	for !j.done.Load() {
-		if limit > 0 && r.rt.Now().Sub(j.began) > limit || r.ctx.Err() != nil {
+		if (limit > 0 && r.rt.Now().Sub(j.began) > limit) || r.ctx.Err() != nil {
 			return false
 		}
 		r.rt.Sleep(shortestPause / 20)

@@ -45,7 +45,7 @@ func (r *runner) beginScrub(s *archive.State) {
 // finishScrub notes the result of a scrub that is done. Only a single run waits for it.
 func (r *runner) finishScrub() error {
 	k := r.scrub
-	if k == nil || !r.o.Once && !k.done.Load() || !r.await(&k.job, 0) {
+	if k == nil || (!r.o.Once && !k.done.Load()) || !r.await(&k.job, 0) {
 		return r.ctx.Err()
 	}
 	k.stop()

@@ -54,7 +54,7 @@ func (a *access) mayRead(c auth.Client, ifUnknown bool) bool {
 	if a.kind != backup.AccessByACLs {
 		return a.kind == backup.AccessOpen || ifUnknown
 	}
-	policy := auth.Policy{SuperUsers: a.superUsers, AllowEveryone: a.everyone == "true" || a.everyone == "" && ifUnknown}
+	policy := auth.Policy{SuperUsers: a.superUsers, AllowEveryone: a.everyone == "true" || (a.everyone == "" && ifUnknown)}
 	return policy.Decide(a.index, c, auth.Action{Operation: kmsg.ACLOperationRead, Type: kmsg.ACLResourceTypeTopic, Name: a.topic}).Allowed
 }
 

@@ -43,7 +43,7 @@ func TestWiderAccess(t *testing.T) {
 		t.Helper()
 		restored := rules(strings.Replace(target, same, source, 1))
 		got := strings.Join(widerAccess(accessTo("old", rules(source)), accessTo("new", restored), target == same), " ")
-		if !strings.Contains(got, want) || want == "" && got != "" {
+		if !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

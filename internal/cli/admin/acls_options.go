@@ -80,7 +80,7 @@ func (o *aclOptions) check() error {
 		return o.Usage("With --producer you must specify a --topic")
 	case has(o.idempotent) && !has(o.producer):
 		return o.Usage("The --idempotent option is only available if --producer is set")
-	case has(o.consumer) && (o.CountGiven(o.topic, o.group) < 2 || !has(o.producer) && o.CountGiven(o.cluster, o.transactionalID) > 0):
+	case has(o.consumer) && (o.CountGiven(o.topic, o.group) < 2 || (!has(o.producer) && o.CountGiven(o.cluster, o.transactionalID) > 0)):
 		return o.Usage("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
 	return o.checkIgnored()
@@ -89,7 +89,7 @@ func (o *aclOptions) check() error {
 // checkIgnored refuses the options that Kafka's tool ignores. Without a principal, --remove takes
 // all ACLs of a resource, whatever else the command line says.
 func (o *aclOptions) checkIgnored() error {
-	if o.Has(o.add) && o.CountGiven(o.allow, o.deny) == 0 || o.Has(o.list) {
+	if (o.Has(o.add) && o.CountGiven(o.allow, o.deny) == 0) || o.Has(o.list) {
 		return nil // the first gets Kafka's error later
 	}
 	needs := [][]*tool.Option{
@@ -131,7 +131,7 @@ func (o *aclOptions) resources() (out []aclResource, err error) {
 	collect(o.token, kmsg.ACLResourceTypeDelegationToken)
 	collect(o.user, kmsg.ACLResourceTypeUser)
 	switch {
-	case o.Has(o.cluster) && literal || o.Has(o.idempotent):
+	case (o.Has(o.cluster) && literal) || o.Has(o.idempotent):
 		out = append(out, aclResource{kmsg.ACLResourceTypeCluster, auth.ClusterName, kmsg.ACLResourcePatternTypeLiteral})
 	case o.Has(o.cluster) && !o.Has(o.list) && len(out) > 0:
 		return nil, o.Usage(fmt.Sprintf("Option \"%s\" would be ignored with the pattern type %v. Change the cluster's ACLs with a command of their own.", o.cluster, pattern))

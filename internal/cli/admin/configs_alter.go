@@ -92,7 +92,7 @@ var resourceTypes = map[string]kmsg.ConfigResourceType{
 // resourceNode returns the id of the broker to query about a resource. Only the broker itself knows
 // its own configuration; for other resources, any broker will do (-1).
 func (t *configsTool) resourceNode(kind, name string) int32 {
-	if kind != entityBrokers && kind != entityBrokerLoggers || name == "" {
+	if (kind != entityBrokers && kind != entityBrokerLoggers) || name == "" {
 		return -1
 	}
 	id, err := strconv.ParseInt(name, 10, 32)

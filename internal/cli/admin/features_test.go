@@ -23,7 +23,7 @@ func TestFeaturesWithoutServer(t *testing.T) {
 	seen := 0
 	for _, c := range cases {
 		at := slices.Index(c.Argv, "{BOOTSTRAP}")
-		if at < 0 || !slices.Contains(c.Argv, "version-mapping") && !slices.Contains(c.Argv, "feature-dependencies") {
+		if at < 0 || (!slices.Contains(c.Argv, "version-mapping") && !slices.Contains(c.Argv, "feature-dependencies")) {
 			continue
 		}
 		seen++

@@ -86,7 +86,7 @@ func getOffsets(e *tool.Env) error {
 	}
 	var want []kafka.TopicPartition
 	for _, t := range resp.Topics {
-		if t.Topic == nil || t.ErrorCode != 0 || a.Has(exclude) && (t.IsInternal || kafka.IsInternalTopic(*t.Topic)) {
+		if t.Topic == nil || t.ErrorCode != 0 || (a.Has(exclude) && (t.IsInternal || kafka.IsInternalTopic(*t.Topic))) {
 			continue
 		}
 		for _, p := range t.Partitions {

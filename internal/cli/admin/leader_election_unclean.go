@@ -46,7 +46,7 @@ func queryLogEnds(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *
 	}
 	for _, t := range u.refresh() {
 		for _, p := range t.Partitions {
-			if p.Leader >= 0 || of != nil && !chosen[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] {
+			if p.Leader >= 0 || (of != nil && !chosen[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}]) {
 				continue
 			}
 			var live []unclean.Candidate

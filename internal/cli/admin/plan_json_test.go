@@ -12,7 +12,7 @@ func TestDoubtfulJSON(t *testing.T) {
 	f := func(entry, rest, want string) {
 		t.Helper()
 		_, err := ReadJSONFile(tooltest.WritePlan(t, "{\"version\": 1, \"partitions\": [\r\n{"+entry+"}\r\n]}"+rest))
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %s", entry, err, want)
 		}
 	}

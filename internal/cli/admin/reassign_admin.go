@@ -62,7 +62,7 @@ func ifAlive(a *client.Admin, nodes []ClusterNode, id int32, call string, req km
 		}
 		resp, err = a.Broker(call, id, min(AnswerTimeout, a.Timeout), req)
 		var j *client.JavaError
-		if err == nil || errors.As(err, &j) && !client.IsException(j, client.TimeoutException) || a.Context.Err() != nil {
+		if err == nil || (errors.As(err, &j) && !client.IsException(j, client.TimeoutException)) || a.Context.Err() != nil {
 			return resp, true, err
 		}
 		if nodes, _ = clusterNodes(a); nodes == nil {

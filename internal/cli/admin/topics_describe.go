@@ -241,8 +241,8 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 		for _, p := range d.partitions {
 			move := moveOf(moves, name, p.id)
 			hasLeader := p.leader >= 0
-			if !filtered || under && p.factor(move) > len(p.isr) || unavailable && (!hasLeader || !live[p.leader]) ||
-				underMin && (!hasLeader || len(p.isr) < minISR) || atMin && len(p.isr) == minISR {
+			if !filtered || (under && p.factor(move) > len(p.isr)) || (unavailable && (!hasLeader || !live[p.leader])) ||
+				(underMin && (!hasLeader || len(p.isr) < minISR)) || (atMin && len(p.isr) == minISR) {
 				t.Env.Println(p.line(name, move))
 			}
 		}

@@ -109,7 +109,9 @@ func (c *command) parse(about string) error {
 		switch {
 		case o.Arg == "" && slices.ContainsFunc(c.Env.Args, hasValue): // the parser would ignore =false
 			return fmt.Errorf("%s takes no value", name)
-		case slices.ContainsFunc(values, func(v string) bool { return strings.TrimSpace(v) == "" || strings.HasPrefix(v, "--") && c.isOption(v) }):
+		case slices.ContainsFunc(values, func(v string) bool {
+			return strings.TrimSpace(v) == "" || (strings.HasPrefix(v, "--") && c.isOption(v))
+		}):
 			return fmt.Errorf("%s needs a value", name)
 		case len(values) > 1 && !slices.Contains(c.repeatable, o):
 			return fmt.Errorf("%s is given more than once", name)

@@ -58,7 +58,7 @@ func listCommand(c *command) error {
 		return err
 	}
 	limit, _, err := c.Int(limitOption)
-	if err != nil || limit < 1 || c.Has(all) && c.Has(limitOption) {
+	if err != nil || limit < 1 || (c.Has(all) && c.Has(limitOption)) {
 		return errors.New("use either --all, or --limit with a positive number")
 	}
 	if err := choice.read(); err != nil {

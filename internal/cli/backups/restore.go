@@ -119,7 +119,7 @@ func (r *restoring) readOptions() error {
 		return fmt.Errorf("%s is the name of an internal topic", r.as)
 	}
 	n, given, err := r.Int(replicas)
-	if err != nil || given && (n < 1 || n > math.MaxInt16) {
+	if err != nil || (given && (n < 1 || n > math.MaxInt16)) {
 		return errors.New("--replication-factor needs a positive number, such as 3")
 	}
 	r.replicationFactor = int16(n)

@@ -32,7 +32,7 @@ func restoreCluster(r *restoring) (err error) {
 		return err
 	}
 	earlier := c.target.State.Restore
-	meansEarlier := earlier.PointID == r.point.ID || !r.chosen && earlier.SourceClusterID == r.point.Cluster
+	meansEarlier := earlier.PointID == r.point.ID || (!r.chosen && earlier.SourceClusterID == r.point.Cluster)
 	if meansEarlier && earlier.FinishedAt != 0 && !c.target.Empty {
 		if earlier.PointID != r.point.ID {
 			return c.refuse(standby.DescribeRestore(earlier)+" That restore has finished.",

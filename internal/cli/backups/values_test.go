@@ -15,7 +15,7 @@ func checker[T any](t *testing.T, parse func(string) (T, error)) func(want strin
 		part, fails := strings.CutPrefix(want, "!")
 		for _, text := range texts {
 			got, err := parse(text)
-			if fails != (err != nil) || fails && !strings.Contains(err.Error(), part) || !fails && fmt.Sprint(got) != want {
+			if fails != (err != nil) || (fails && !strings.Contains(err.Error(), part)) || (!fails && fmt.Sprint(got) != want) {
 				t.Errorf("%q gives %v, %v; want %s", text, got, err, want)
 			}
 		}

@@ -37,7 +37,7 @@ func inVocabulary(word string) bool {
 func wordLike(secret string) bool {
 	words := strings.FieldsFunc(secret, func(r rune) bool { return strings.ContainsRune(" ./:_-", r) })
 	return len(words) <= 4 && !slices.ContainsFunc(words, func(w string) bool {
-		return !oneWord().MatchString(w) || len(words) > 1 && w[0] > '9' && !inVocabulary(w)
+		return !oneWord().MatchString(w) || (len(words) > 1 && w[0] > '9' && !inVocabulary(w))
 	})
 }
 

@@ -133,7 +133,7 @@ func (c *collector) ask(t target, command string) func(context.Context, io.Write
 func (c *collector) runTool(ctx context.Context, w io.Writer, command ...string) error {
 	name := command[0]
 	status := c.Other(name, &tool.Env{Name: name, Args: command[1:], Stdin: strings.NewReader(""), Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}, Local: true})
-	if status == 0 || name == "doctor" && status == 1 { // it has findings
+	if status == 0 || (name == "doctor" && status == 1) { // it has findings
 		return nil
 	}
 	return errors.New("the tool has failed, and the file has its error")

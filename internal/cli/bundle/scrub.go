@@ -54,7 +54,7 @@ func plainKey(key string) bool {
 		return k.Type != config.Password
 	}
 	return key == "super.users" || key == "allow.everyone.if.no.acl.found" ||
-		strings.HasPrefix(key, "config.providers.") && strings.HasSuffix(key, ".class")
+		(strings.HasPrefix(key, "config.providers.") && strings.HasSuffix(key, ".class"))
 }
 
 // secretKey reports whether a key is known or likely to have a secret as its value.
@@ -75,7 +75,7 @@ func (s *scrubber) learnProperties(p *config.Properties) {
 		if stray(key, value) && len(key) >= distinctive {
 			s.add(key) // the node logs it as an unknown key
 		}
-		if secretKey(key) || !plainKey(key) && len(value) >= distinctive {
+		if secretKey(key) || (!plainKey(key) && len(value) >= distinctive) {
 			s.learn(key, value)
 		}
 	}
@@ -194,7 +194,7 @@ func hide(line, secret string) string {
 		return strings.ReplaceAll(line, secret, config.Hidden)
 	}
 	inWord := func(i int) bool {
-		return i >= 0 && i < len(line) && (line[i] == '_' || '0' <= line[i] && line[i] <= '9' || 'a' <= line[i]|' ' && line[i]|' ' <= 'z')
+		return i >= 0 && i < len(line) && (line[i] == '_' || ('0' <= line[i] && line[i] <= '9') || ('a' <= line[i]|' ' && line[i]|' ' <= 'z'))
 	}
 	var out strings.Builder
 	for i := 0; i < len(line); i++ {

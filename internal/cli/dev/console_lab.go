@@ -275,7 +275,7 @@ func (l *devLab) setCondition(id int, now condition) {
 	n := &l.picture.Nodes[id-1]
 	was := n.Condition
 	switch n.Condition = now; {
-	case was == now || was == starting && now == running:
+	case was == now || (was == starting && now == running):
 	case now == dead:
 		l.tell("fault", "Node %d is dead. The kernel has closed its connections, so the others notice at once.", id)
 	case now == frozen:
@@ -323,7 +323,7 @@ func (l *devLab) noteLeadership(n *labNode) {
 		l.picture.Partition, l.picture.Events = nil, []labEvent{} // the topic was deleted
 		l.load.pause()
 		return
-	case now == nil || was != nil && (now.Epoch < was.Epoch || now.Epoch == was.Epoch && int(was.Leader) != n.ID):
+	case now == nil || (was != nil && (now.Epoch < was.Epoch || (now.Epoch == was.Epoch && int(was.Leader) != n.ID))):
 		return
 	}
 	l.picture.Partition = now

@@ -80,7 +80,7 @@ func batchAt(f *os.File, position int64) (storedBatch, bool) {
 
 // dropped returns the offsets at the end of a log's last epoch that it no longer has.
 func dropped(was, now []epochRange) (from, to int64) {
-	if len(was) == 0 || len(now) > 0 && now[0].From > was[0].From { // a new segment
+	if len(was) == 0 || (len(now) > 0 && now[0].From > was[0].From) { // a new segment
 		return 0, 0
 	}
 	last := was[len(was)-1]

@@ -60,7 +60,7 @@ func RunDev(e *tool.Env) int {
 		return fail(fmt.Errorf("%q is not an option; `%s help dev` lists them", p.Rest[0], commandName()))
 	}
 	n, _, err := p.Int(nodes)
-	if err != nil || n != 1 && n != 3 && n != 5 {
+	if err != nil || (n != 1 && n != 3 && n != 5) {
 		return fail(errors.New("--nodes must be 1, 3 or 5: an even number of nodes survives no more failures than one node fewer"))
 	}
 	at, _, err := p.Int(port)
@@ -149,7 +149,7 @@ func inThisDirectory() string {
 // shellWord quotes a word for a shell if necessary.
 func shellWord(s string) string {
 	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+,:=@%", r) || r > 127
+		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("/._-+,:=@%", r) || r > 127
 	}
 	if s != "" && strings.TrimFunc(s, plain) == "" {
 		return s

@@ -11,7 +11,7 @@ func TestCheckRecords(t *testing.T) {
 	f := func(want string, records map[int64]int64) {
 		t.Helper()
 		err := checkRecords(acked, records)
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%v: %v, want %q", records, err, want)
 		}
 	}

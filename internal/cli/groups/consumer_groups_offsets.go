@@ -453,7 +453,7 @@ func (g *consumerGroups) offsetsInFile(id string) (map[kafka.TopicPartition]int6
 func (g *consumerGroups) topicsInclude(k kafka.TopicPartition) bool {
 	return !g.Has(g.topic) || slices.ContainsFunc(g.All(g.topic), func(arg string) bool {
 		some, err := topicArg(arg)
-		return arg == k.Topic || err == nil && slices.Contains(some, k)
+		return arg == k.Topic || (err == nil && slices.Contains(some, k))
 	})
 }
 
@@ -546,7 +546,7 @@ var isoDuration = sync.OnceValue(func() *regexp.Regexp {
 func javaDuration(s string) (time.Duration, error) {
 	bad := &client.JavaError{Class: "java.time.format.DateTimeParseException", Text: "Text cannot be parsed to a Duration"}
 	m := isoDuration().FindStringSubmatch(s)
-	if m == nil || strings.EqualFold(m[3], "T") || m[2] == "" && m[3] == "" {
+	if m == nil || strings.EqualFold(m[3], "T") || (m[2] == "" && m[3] == "") {
 		return 0, bad
 	}
 	total := new(big.Int)

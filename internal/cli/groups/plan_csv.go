@@ -60,7 +60,7 @@ func parseOffsetRows(path string, data []byte, groups []string) (rows []planRow,
 		fields, separated, err := splitRow(line)
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#") && (len(fields) < 4 || !slices.Contains(groups, fields[0])) &&
 			(len(fields) < 3 || !spreadsheetError.MatchString(fields[0]))
-		if comment || err == nil && len(fields) == 0 || ignoredLine.MatchString(line) {
+		if comment || (err == nil && len(fields) == 0) || ignoredLine.MatchString(line) {
 			continue
 		}
 		if header, ok := parseHeader(fields, i+1); ok {

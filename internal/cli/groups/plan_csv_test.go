@@ -35,7 +35,7 @@ func TestOffsetRows(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
-		if err == nil && got != want || err != nil && (!strings.HasPrefix(want, "f, line") || !strings.HasPrefix(got, want)) {
+		if (err == nil && got != want) || (err != nil && (!strings.HasPrefix(want, "f, line") || !strings.HasPrefix(got, want))) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}

@@ -255,7 +255,7 @@ func groupValueJSON(dst []byte, value schema.Record, version int16) []byte {
 func nextField(b []byte) (at int, name string, fresh func() schema.Record) {
 	const subscription, assignment = `"subscription":"`, `"assignment":"`
 	s, a := bytes.Index(b, []byte(subscription)), bytes.Index(b, []byte(assignment))
-	if a < 0 || s >= 0 && s < a {
+	if a < 0 || (s >= 0 && s < a) {
 		return s, subscription, func() schema.Record { return schema.NewConsumerProtocolSubscription() }
 	}
 	return a, assignment, func() schema.Record { return schema.NewConsumerProtocolAssignment() }

@@ -53,7 +53,7 @@ func RunFsck(e *tool.Env) int {
 		o.PrintHelp(e.Stderr)
 		return 2
 	}
-	if p.Has(help) || len(p.Rest) == 0 && !p.Has(configFile) {
+	if p.Has(help) || (len(p.Rest) == 0 && !p.Has(configFile)) {
 		e.Errorf("%s", fsckAbout)
 		o.PrintHelp(e.Stderr)
 		if p.Has(help) {
@@ -62,7 +62,7 @@ func RunFsck(e *tool.Env) int {
 		return 2
 	}
 	c := &fsck.Check{FS: osfs.New(""), Workers: runtime.GOMAXPROCS(0), Deep: !p.Has(shallow), NodeID: kafka.NoBroker, Locked: map[string]bool{}}
-	if n, ok, err := p.Int(workers); err != nil || ok && n < 1 {
+	if n, ok, err := p.Int(workers); err != nil || (ok && n < 1) {
 		return fail(fmt.Errorf("--threads must be greater than 0"))
 	} else if ok {
 		c.Workers = n
@@ -182,8 +182,8 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 	}
 	if strings.Contains(props["process.roles"], "controller") {
 		id, _, static := strings.Cut(props["controller.quorum.voters"], "@")
-		c.OnlyController = static && !strings.Contains(props["controller.quorum.voters"], ",") && id == fmt.Sprint(c.NodeID) ||
-			!static && raftloop.FirstVoters(c.FS, c.MetadataDir).Only(c.NodeID)
+		c.OnlyController = (static && !strings.Contains(props["controller.quorum.voters"], ",") && id == fmt.Sprint(c.NodeID)) ||
+			(!static && raftloop.FirstVoters(c.FS, c.MetadataDir).Only(c.NodeID))
 	}
 	c.CleanupPolicy = props["log.cleanup.policy"]
 	if c.CleanupPolicy == "" {

@@ -73,7 +73,7 @@ func agentURL(given string, secure bool) (*url.URL, error) {
 		text = "http://" + net.JoinHostPort(cmp.Or(host, "localhost"), port)
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, tool.Terse("Service URL must start with service:jmx:")
 	}
 	if u.User != nil {

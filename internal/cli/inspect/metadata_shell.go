@@ -57,7 +57,7 @@ func splitShellArgs(args []string) (options, command []string) {
 		if !strings.HasPrefix(args[i], "-") {
 			return args[:i], args[i:]
 		}
-		if args[i] == "-s" || strings.HasPrefix(args[i], "--") && !strings.Contains(args[i], "=") && args[i] != "--help" {
+		if args[i] == "-s" || (strings.HasPrefix(args[i], "--") && !strings.Contains(args[i], "=") && args[i] != "--help") {
 			i++
 		}
 	}

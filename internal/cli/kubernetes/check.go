@@ -138,7 +138,7 @@ func (c *command) recordNodes(n int) error {
 	if errors.Is(err, kube.ErrNotFound) {
 		return nil // the upgrade creates it again
 	}
-	if recorded, _ := strconv.Atoi(s.Data[nodesKey]); err != nil || recorded > 0 && recorded <= n {
+	if recorded, _ := strconv.Atoi(s.Data[nodesKey]); err != nil || (recorded > 0 && recorded <= n) {
 		return err
 	}
 	return c.changeState(s, map[string]any{nodesKey: strconv.Itoa(n)})

@@ -246,7 +246,7 @@ func (f *finisher) restartIfSafe(v *view, m member) error {
 	}
 	verdict := safety.Stop(&c, m.id)
 	verdict.Reasons = slices.DeleteFunc(verdict.Reasons, func(r safety.Reason) bool {
-		return r.Kind == safety.Invalid || r.Kind == safety.NoQuorum && f.Voters == 1 // Invalid: it has never joined
+		return r.Kind == safety.Invalid || (r.Kind == safety.NoQuorum && f.Voters == 1) // Invalid: it has never joined
 	})
 	verdict.Safe = len(verdict.Reasons) == 0
 	if err := objection("restart pod "+m.Name, verdict); err != nil && slices.ContainsFunc(c.Partitions, fragile) {

@@ -25,7 +25,7 @@ func TestPrepare(t *testing.T) {
 				t.Fatal(err)
 			}
 			key, value, _ := strings.Cut(want, "=")
-			if got, _ := p.Get(key); !strings.HasSuffix(got, value) || value == "" && got != "" {
+			if got, _ := p.Get(key); !strings.HasSuffix(got, value) || (value == "" && got != "") {
 				t.Errorf("%s: %s is %q, want %q", pod, key, got, value)
 			}
 		}

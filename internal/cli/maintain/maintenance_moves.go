@@ -48,7 +48,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 		return nil, err
 	}
 	rate, given, err := m.Long(throttle)
-	if err != nil || given && rate < 1 {
+	if err != nil || (given && rate < 1) {
 		return nil, errors.New("--throttle needs one positive number of bytes per second, such as 50000000")
 	}
 	n, _, err := m.Int(parallel)
@@ -145,7 +145,7 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 		}
 		ended := func(move safety.Move) bool {
 			p, exists := v.Partition(move.Partition)
-			return !exists || !p.Moving() && slices.Equal(p.Replicas, move.Replicas)
+			return !exists || (!p.Moving() && slices.Equal(p.Replicas, move.Replicas))
 		}
 		waiting, running = slices.DeleteFunc(waiting, ended), slices.DeleteFunc(running, ended)
 		left := slices.Concat(running, waiting)

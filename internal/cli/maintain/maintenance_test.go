@@ -114,7 +114,7 @@ func TestDoctorAdvisesOnlyOnOfflinePartitions(t *testing.T) {
 			v.Partitions = nil
 		}
 		m.printDiagnosis(&clusterview.Diagnosis{View: v})
-		if got := out.String(); strings.Contains(got, "Offline: a-0\n"+clusterview.OfflineAdvice) != want || !want && strings.Contains(got, clusterview.OfflineAdvice) {
+		if got := out.String(); strings.Contains(got, "Offline: a-0\n"+clusterview.OfflineAdvice) != want || (!want && strings.Contains(got, clusterview.OfflineAdvice)) {
 			t.Error(got)
 		}
 	}

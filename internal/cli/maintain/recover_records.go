@@ -77,7 +77,7 @@ func recoverRecordsCommand(m *maintenance) error {
 		return err
 	}
 	target, err := m.Get(to)
-	if err != nil || m.Has(to) && (target == "" || !m.Has(write) || !m.Has(topic)) {
+	if err != nil || (m.Has(to) && (target == "" || !m.Has(write) || !m.Has(topic))) {
 		return errors.New("--to-topic takes one name, and needs --write and --topic")
 	}
 	partitions, err := r.findFiles(m.Rest)
@@ -110,7 +110,7 @@ func recoverRecordsCommand(m *maintenance) error {
 func (r *recoverer) parsePlace(topic, partition, offsets *tool.Option) (err error) {
 	c := &r.choice
 	c.partition, c.last = -1, math.MaxInt64
-	if c.topic, err = r.Get(topic); err != nil || r.Has(topic) && c.topic == "" {
+	if c.topic, err = r.Get(topic); err != nil || (r.Has(topic) && c.topic == "") {
 		return errors.New("name one topic with --topic")
 	}
 	if r.Has(partition) {

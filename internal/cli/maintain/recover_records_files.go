@@ -78,7 +78,7 @@ func (s *fileSearch) visit(path string) error {
 func (s *fileSearch) visitDir(path string) error {
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
-		isDir := e.IsDir() && e.Name() != "lost+found" || logfile.IsPartitionLink(e)
+		isDir := (e.IsDir() && e.Name() != "lost+found") || logfile.IsPartitionLink(e)
 		if isDir || saved.IsFile(e.Name()) {
 			// A running broker may have removed it.
 			if err := logfile.UnlessNotExist(s.visit(filepath.Join(path, e.Name()))); err != nil {

@@ -60,7 +60,7 @@ func rollCommand(m *maintenance) (err error) {
 		return err
 	}
 	r := &roller{maintenance: m}
-	if r.command, err = m.Get(restart); err != nil || !strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}") {
+	if r.command, err = m.Get(restart); err != nil || (!strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}")) {
 		return errors.New("say how a node is restarted, with {id} or {host} in the command, for example " + restartExample)
 	}
 	if r.timeout, err = m.Duration(timeout); err != nil || r.timeout <= 0 {
@@ -131,7 +131,7 @@ func (v *clusterView) restartOrder() []kafka.BrokerID {
 	active := kafka.BrokerID(v.Quorum.LeaderID)
 	return append(slices.DeleteFunc(v.nodes(), func(id kafka.BrokerID) bool {
 		b, registered := v.Broker(id)
-		return id == active || registered && !b.Live
+		return id == active || (registered && !b.Live)
 	}), active)
 }
 
@@ -373,7 +373,7 @@ func (r *roller) missing(v *clusterView, restarted kafka.BrokerID) string {
 	force := r.Has(r.force)
 	for _, id := range r.first.nodes() {
 		// A broker that was down from the start matters only if it has replicas.
-		if !v.up(id) && (id == restarted || r.first.up(id) || v.Votes(id) && !force) {
+		if !v.up(id) && (id == restarted || r.first.up(id) || (v.Votes(id) && !force)) {
 			return fmt.Sprintf("node %d is not in service", id)
 		}
 	}

@@ -87,7 +87,7 @@ func standbyCommand(m *maintenance) error {
 		return errors.New("--leave-out is only for promote and detach")
 	case o.Verb == standby.Follow && o.SourceAddresses == nil:
 		return errors.New("name the cluster to copy with --source")
-	case o.Verb != standby.Follow && (o.PollOffsets || o.OwnAddresses != nil || o.SourceAddresses != nil && o.Verb != standby.Rejoin):
+	case o.Verb != standby.Follow && (o.PollOffsets || o.OwnAddresses != nil || (o.SourceAddresses != nil && o.Verb != standby.Rejoin)):
 		return errors.New("--address and --poll-offsets are only for follow, and --source for follow and rejoin")
 	}
 	m.slowAnswers = true
@@ -207,7 +207,7 @@ func (t *standbyTool) change() error {
 		}
 		fills := a.Status.CopyIncomplete && waited < fillPatience
 		tooLong := waited > standbyPatience && !a.State.CutPending() // that takes as long as the logs need
-		return done && !fills || givenUp || tooLong, nil
+		return (done && !fills) || givenUp || tooLong, nil
 	})
 	if err != nil {
 		return err

@@ -93,7 +93,7 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 // only says 0 if the source has shown the end of each partition.
 func (t *standbyTool) knownLoss(atEnds int64, damaged, unknown []string) string {
 	var parts []string
-	if atEnds > 0 || damaged == nil && unknown == nil {
+	if atEnds > 0 || (damaged == nil && unknown == nil) {
 		parts = append(parts, tool.Many(int(atEnds), "record"))
 	}
 	if damaged != nil {

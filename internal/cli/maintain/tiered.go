@@ -155,7 +155,7 @@ func tieredCommand(m *maintenance) error {
 		t.adopts, run = true, a.run
 	case verb == "diverged":
 		dir, err := m.Get(save)
-		if err != nil || m.Has(save) && dir == "" {
+		if err != nil || (m.Has(save) && dir == "") {
 			return errors.New("name one directory with --save")
 		}
 		t.readOnly = t.readOnly || !m.Has(release)
@@ -183,7 +183,7 @@ func (t *tieredTool) parseScope(topic, partition, leaveOut *tool.Option) (err er
 	if t.topic, err = t.Get(topic); err != nil {
 		return err
 	}
-	if t.partition, err = t.number(partition); err != nil || t.partition >= 0 && t.topic == "" {
+	if t.partition, err = t.number(partition); err != nil || (t.partition >= 0 && t.topic == "") {
 		return errors.New("name a partition by its topic and its number, as with --topic clicks --partition 0")
 	}
 	for _, word := range strings.Fields(strings.ReplaceAll(strings.Join(t.All(leaveOut), " "), ",", " ")) {
@@ -421,7 +421,7 @@ func (t *tieredTool) chooses(p tiered.Partition) bool {
 // the objects that weren't listed, because they may be newer, or have another prefix.
 func (t *tieredTool) listing(p *tieredPartition) (*tiered.Listing, error) {
 	for _, s := range t.catalog.List(p.Partition).Segments {
-		if f := t.stored[s.ID]; s.State != tiered.CopyFinished || s.Missing || f != nil && f.Complete() {
+		if f := t.stored[s.ID]; s.State != tiered.CopyFinished || s.Missing || (f != nil && f.Complete()) {
 			continue
 		}
 		if err := t.store.Verify(t.Env.Context, s); errors.Is(err, tiered.ErrMissing) {
@@ -445,7 +445,7 @@ func (t *tieredTool) forgetLeftOut(p tiered.Partition) {
 
 func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {
 	entry := t.catalog.Segment(f.Partition, f.ID)
-	unfinished := entry == nil || entry.State == tiered.CopyStarted && !entry.Doomed
+	unfinished := entry == nil || (entry.State == tiered.CopyStarted && !entry.Doomed)
 	return unfinished && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
 }
 
@@ -458,7 +458,7 @@ func (t *tieredTool) tieredTopics() (map[string]bool, error) {
 	}
 	for id, topic := range t.topics { // any order
 		name := *topic.Topic
-		if t.topic != "" && name != t.topic || isBrokersTopic(name) {
+		if (t.topic != "" && name != t.topic) || isBrokersTopic(name) {
 			continue
 		}
 		configs, err := t.configsOf(name)

@@ -95,7 +95,7 @@ func (t *tieredTool) planGroups(tp kafka.TopicPartition, end kafka.Offset) (grou
 		at, reads := g.positions[tp]
 		move := groupMove{g, min(at.Offset, end), at.Offset == unknownStart}
 		switch {
-		case !reads || at.Offset < 0 || !g.shares && at.Offset == move.to:
+		case !reads || at.Offset < 0 || (!g.shares && at.Offset == move.to):
 		case g.active && t.leaveGroups:
 			s.notes = append(s.notes, fmt.Sprintf("Leave %v as it is, because it has members. It may skip new records.", g))
 		case g.active:

@@ -148,7 +148,7 @@ func (r *resumer) plan(p *tieredPartition) error {
 func (r *resumer) checkEdges(p *tieredPartition, deleted, start, end kafka.Offset) error {
 	outside := func(first, last kafka.Offset) bool {
 		before := last >= deleted && max(first, deleted) < start
-		return before || last >= end && !r.hasRange()
+		return before || (last >= end && !r.hasRange())
 	}
 	var names []string
 	var starts []kafka.Offset
@@ -253,7 +253,7 @@ func (r *resumer) chooseLog(p *tieredPartition, deleted kafka.Offset) (*tiered.U
 	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
 	var choices string
 	for i, l := range logs {
-		if l.Tip.LastEpoch() == r.epoch || r.epoch < 0 && (len(logs) == 1 || r.newest) {
+		if l.Tip.LastEpoch() == r.epoch || (r.epoch < 0 && (len(logs) == 1 || r.newest)) {
 			return &logs[i], r.checkEdges(p, max(deleted, l.History.Epochs[0].Start), l.Start, l.Tip.Last+1)
 		}
 		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, moment(l.Tip.EventTime))

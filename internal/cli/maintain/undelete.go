@@ -59,7 +59,7 @@ func undeleteCommand(m *maintenance) error {
 		return err
 	case len(m.Rest) > 0:
 		return fmt.Errorf("unexpected argument %q; --help lists the options", m.Rest[0])
-	case m.Has(list) && (m.Has(purge) || m.Has(asOption)) || m.Has(purge) && m.Has(asOption):
+	case (m.Has(list) && (m.Has(purge) || m.Has(asOption))) || (m.Has(purge) && m.Has(asOption)):
 		return errors.New("use only one of --list, --as and --purge")
 	case !m.Has(list) && topic == "":
 		return errors.New("name a topic with --topic; --list shows those that are kept")

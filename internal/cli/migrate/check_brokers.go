@@ -162,7 +162,7 @@ func (k *checker) examineControllerSettings(e *examined) {
 	for _, key := range controllerKeys {
 		// The controllers' file may also have a key that the broker leaves at its default.
 		ours, other := differs(key)
-		if _, given := k.file.Static(key); other || given && e.settings.has(key) && !strings.EqualFold(e.settings[key], strings.TrimSpace(ours)) {
+		if _, given := k.file.Static(key); other || (given && e.settings.has(key) && !strings.EqualFold(e.settings[key], strings.TrimSpace(ours))) {
 			e.add(false, "%s is %s, but from the copy on, the controllers' value %v counts. Set it in %s", key, e.settings[key], ours, k.path)
 		}
 	}

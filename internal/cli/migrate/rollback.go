@@ -226,7 +226,7 @@ func (r *rollback) releaseAlone(q quorum, control zktree.Control, image *metadat
 	const stopThem = "Stop all controllers, or run this command without --controllers-stopped."
 	silent := slices.DeleteFunc(slices.Clone(q), func(a answer) bool { return !a.unreachable() || errors.Is(a.err, syscall.ECONNREFUSED) })
 	// --force gets past a proxy that accepts connections for a stopped controller.
-	q = slices.DeleteFunc(q, func(a answer) bool { return a.unreachable() || a.response == nil && r.Has(r.force) })
+	q = slices.DeleteFunc(q, func(a answer) bool { return a.unreachable() || (a.response == nil && r.Has(r.force)) })
 	if len(q) > 0 {
 		return &outcome{Text: "Not all controllers are stopped: these addresses accept connections.", Details: q.lines(), Next: stopThem}
 	}

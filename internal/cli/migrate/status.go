@@ -63,7 +63,7 @@ func showStatus(c *command) error {
 	var shown migration.Status
 	for {
 		s := c.askControllers(&addresses).status()
-		last := !c.Has(watch) && !c.Has(until) || reached(s.Step, goal) || s.Step == migration.Done || !time.Now().Before(deadline)
+		last := (!c.Has(watch) && !c.Has(until)) || reached(s.Step, goal) || s.Step == migration.Done || !time.Now().Before(deadline)
 		shown.Lag = s.Lag // it changes all the time
 		if (last || c.Has(watch)) && !reflect.DeepEqual(s, shown) {
 			if c.Has(watch) {

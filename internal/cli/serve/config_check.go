@@ -94,7 +94,7 @@ func RunConfig(e *tool.Env) int {
 	} else {
 		all.print(e)
 	}
-	if all.Errors+all.Mistakes > 0 || p.Has(strict) && all.Advice > 0 {
+	if all.Errors+all.Mistakes > 0 || (p.Has(strict) && all.Advice > 0) {
 		return 1
 	}
 	return 0

@@ -114,7 +114,7 @@ func TestCheckAndStartAgreeOnDirectories(t *testing.T) {
 		_, errors, findings := b.check(file)
 		started, _ := b.start(file, nil)
 		if fatal := level == config.LevelError; fatal != (errors > 0) || started != (!fatal && level != config.LevelUnknown) ||
-			!strings.Contains(findings, string(level)+" ") || level == config.LevelMistake && !strings.Contains(findings, "offline") {
+			!strings.Contains(findings, string(level)+" ") || (level == config.LevelMistake && !strings.Contains(findings, "offline")) {
 			t.Errorf("%q, %s: started: %t, want the level %q in:\n%s", slip, name, started, level, findings)
 		}
 	}

@@ -103,7 +103,7 @@ func (m mistakeRig) sweep(file, key, value string) {
 		keys[line[0]] = line[1]
 		// A mistyped key of the plug-in may be named by way of the key that needs it.
 		got := m.findings(keys)
-		if got == "" || line[0] == key && !strings.Contains(got, key) {
+		if got == "" || (line[0] == key && !strings.Contains(got, key)) {
 			m.Errorf("%s=%s is not named:\n%s", line[0], line[1], got)
 		}
 	}

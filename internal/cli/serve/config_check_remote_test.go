@@ -60,7 +60,7 @@ func TestProbeStore(t *testing.T) {
 		if works != wantWorks || works == hasMistake || !slices.EqualFunc(r.Findings, wants, says) {
 			t.Errorf("without %q: works is %t, with %v; want %q", denied, works, r.Findings, wants)
 		}
-		if left := s3.Contents(); left.UnfinishedUploads > 0 || len(left.Keys) > 0 && !strings.Contains(denied, "Delete") {
+		if left := s3.Contents(); left.UnfinishedUploads > 0 || (len(left.Keys) > 0 && !strings.Contains(denied, "Delete")) {
 			t.Errorf("without %q: the bucket still has %+v", denied, left)
 		}
 	}

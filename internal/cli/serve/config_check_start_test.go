@@ -169,7 +169,7 @@ func (b *bench) alone(c *config.Broker) bool {
 		return false
 	}
 	return slices.ContainsFunc(c.Listeners, func(e config.Endpoint) bool {
-		return len(c.Voters) == 1 && c.Voters[0].Port == e.Port || len(c.Bootstrap) == 1 && c.Bootstrap[0].Port == e.Port
+		return (len(c.Voters) == 1 && c.Voters[0].Port == e.Port) || (len(c.Bootstrap) == 1 && c.Bootstrap[0].Port == e.Port)
 	})
 }
 
@@ -192,7 +192,7 @@ func (b *bench) agree(name, text string, changes ...string) bool {
 	file := b.prepare(text, changes...)
 	status, errors, findings := b.check(file)
 	started, log := b.start(file, nil)
-	if started == (errors > 0) || errors > 0 && status != 1 {
+	if started == (errors > 0) || (errors > 0 && status != 1) {
 		b.t.Errorf("%s with %q: started: %t, but config check exits with %d:\n%s\n%s", name, changes, started, status, findings, log[max(0, len(log)-1500):])
 	}
 	return started

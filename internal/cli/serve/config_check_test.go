@@ -96,11 +96,11 @@ func TestConfigCheckAgreesWithTheStart(t *testing.T) {
 			}
 			said := ""
 			for _, f := range config.Explain("f", p).Findings {
-				if f.Level == config.LevelError && (said == "" || err != nil && f.Text == err.Error()) {
+				if f.Level == config.LevelError && (said == "" || (err != nil && f.Text == err.Error())) {
 					said = f.Text
 				}
 			}
-			if err == nil && said != "" || err != nil && said != err.Error() {
+			if (err == nil && said != "") || (err != nil && said != err.Error()) {
 				t.Errorf("%s=%s: the start says %v, config check %q", k.Name, value, err, said)
 			}
 		}

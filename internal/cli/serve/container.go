@@ -165,7 +165,7 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 	failed := RunStorage(&format) != 0 && !strings.Contains(out.String(), "already formatted")
 	// The keys of users don't belong in a log, and the other records would hide an error.
 	said := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(out.String())), func(line string) bool {
-		return strings.Contains(line, "UserScramCredentialRecord") || failed && strings.HasPrefix(line, "Bootstrap metadata:")
+		return strings.Contains(line, "UserScramCredentialRecord") || (failed && strings.HasPrefix(line, "Bootstrap metadata:"))
 	}), "")
 	if failed {
 		return errors.New(strings.TrimSpace(said))

@@ -43,7 +43,7 @@ func kafkaReady(e *tool.Env, args []string) error {
 		}
 		numbers, args = append(numbers, n), flags.Args()[1:]
 	}
-	if len(numbers) != 2 || servers == "" && file == "" {
+	if len(numbers) != 2 || (servers == "" && file == "") {
 		return errors.New("usage: kafka-ready BROKERS SECONDS [-b SERVERS] [-c FILE]")
 	}
 	var props []client.Property

@@ -51,7 +51,7 @@ func RunServerStop(e *tool.Env) int {
 		e.Println("No kafka server to stop")
 		return 1
 	}
-	hasIgnored := len(p.Rest) > 0 || p.Has(role) && wantRole == "" || p.Has(id) && wantID == ""
+	hasIgnored := len(p.Rest) > 0 || (p.Has(role) && wantRole == "") || (p.Has(id) && wantID == "")
 	if nodes, err = chooseNodes(nodes, wantRole, wantID, hasIgnored); err != nil {
 		e.Errorf("%v", err)
 		return 1
@@ -139,7 +139,7 @@ func serverArgs(argv []string) ([]string, bool) {
 	case len(argv) > 1 && base(argv[0]) == "highwater" && (argv[1] == "dev" || strings.TrimPrefix(base(argv[1]), "kafka-") == "server-start"):
 		return argv[2:], true
 	case base(argv[0]) == "java" || base(argv[0]) == "kafka-run-class" ||
-		len(argv) > 1 && base(argv[0]) == "highwater" && strings.TrimPrefix(base(argv[1]), "kafka-") == "run-class":
+		(len(argv) > 1 && base(argv[0]) == "highwater" && strings.TrimPrefix(base(argv[1]), "kafka-") == "run-class"):
 		for i, a := range argv {
 			if a == "kafka.Kafka" {
 				return argv[i+1:], true

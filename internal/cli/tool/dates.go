@@ -18,7 +18,7 @@ func CheckDateFormat(pattern string) error {
 		switch {
 		case c == '\'':
 			quoted = !quoted
-		case !quoted && (c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z') && !strings.ContainsRune(dateLetters, c):
+		case !quoted && ((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')) && !strings.ContainsRune(dateLetters, c):
 			return client.IllegalArgument(fmt.Sprintf("Illegal pattern character '%c'", c))
 		}
 	}

@@ -122,7 +122,7 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 		p.seen[opt] = true
 		p.Order = append(p.Order, opt)
 		switch {
-		case opt.needs == noArg && (inline && !isOneOf(value, yesWords) || i+1 < len(args) && o.meansNo(args[i+1])):
+		case opt.needs == noArg && ((inline && !isOneOf(value, yesWords)) || (i+1 < len(args) && o.meansNo(args[i+1]))):
 			return nil, &OptionError{"OptionArgumentConversionException", fmt.Sprintf("--%s takes no value, so leave it out to turn it off", name)}
 		case opt.needs == noArg:
 		case inline:
@@ -153,7 +153,7 @@ var (
 func isOneOf(word string, words []string) bool { return slices.Contains(words, strings.ToLower(word)) }
 
 func (o *Options) meansNo(word string) bool {
-	return isOneOf(word, noWords) || word == "0" && !o.TakesNumbers
+	return isOneOf(word, noWords) || (word == "0" && !o.TakesNumbers)
 }
 
 // meansDryRun reports whether a word is --dry-run, also without dashes or with those of a word

@@ -154,7 +154,7 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	}
 	for _, s := range append(n.All("producer-props"), n.All("command-property")...) {
 		k, v, ok := strings.Cut(s, "=")
-		if !ok || strings.Contains(v, "=") && !strings.HasPrefix(k, "sasl.") && !strings.HasPrefix(k, "ssl.") {
+		if !ok || (strings.Contains(v, "=") && !strings.HasPrefix(k, "sasl.") && !strings.HasPrefix(k, "ssl.")) {
 			return nil, client.IllegalArgument("Invalid property: " + s)
 		}
 		t.props = client.SetProperty(t.props, k, v)

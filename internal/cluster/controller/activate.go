@@ -45,7 +45,7 @@ func (c *Controller) Activate(inTransaction bool, bootstrap []Record) (Result, e
 				elr = r.FeatureLevel > 0
 			}
 		case *schema.ConfigRecord:
-			minISR = minISR || r.Name == minISRKey && r.ResourceName == "" && metadata.ResourceType(r.ResourceType) == metadata.ResourceBroker
+			minISR = minISR || (r.Name == minISRKey && r.ResourceName == "" && metadata.ResourceType(r.ResourceType) == metadata.ResourceBroker)
 		}
 	}
 	if version == 0 {

@@ -212,7 +212,7 @@ func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Conf
 			return nil, err
 		}
 		old, had := before[ch.name]
-		same := ch.value == nil && !had || ch.value != nil && had && *ch.value == old
+		same := (ch.value == nil && !had) || (ch.value != nil && had && *ch.value == old)
 		// Write a broker's config even if it is unchanged, to make the broker reload files such as
 		// key stores.
 		if i >= len(set) || !same || res.Type == metadata.ResourceBroker {

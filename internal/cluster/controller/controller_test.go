@@ -715,7 +715,7 @@ func TestControllerRegistration(t *testing.T) {
 	}{{1, kerr.InvalidRequest}, {3, nil}, {3, kerr.ControllerIDNotRegistered}} {
 		un.ControllerID = c.id
 		code := k.at(un).(*kmsg.UnregisterControllerResponse).ErrorCode
-		if want := int16(0); c.want != nil && code != c.want.Code || c.want == nil && code != want {
+		if want := int16(0); (c.want != nil && code != c.want.Code) || (c.want == nil && code != want) {
 			t.Errorf("%d: %v", c.id, kerr.ForCode(code))
 		}
 	}

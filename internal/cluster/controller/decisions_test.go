@@ -435,7 +435,7 @@ func sorted(name string, v any) any {
 
 // text returns v as JSON with sorted keys, or "" if v is empty.
 func text(v any) string {
-	if r := reflect.ValueOf(v); !r.IsValid() || r.Kind() == reflect.Map && r.Len() == 0 {
+	if r := reflect.ValueOf(v); !r.IsValid() || (r.Kind() == reflect.Map && r.Len() == 0) {
 		return ""
 	}
 	b, err := json.Marshal(v)

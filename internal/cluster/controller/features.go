@@ -88,7 +88,7 @@ func (c *Controller) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]Record, 
 		if r != nil {
 			records = append(records, Record{r, 0})
 		}
-		elr = elr || u.Feature == metadata.EligibleLeaderReplicasVersionFeature && u.MaxVersionLevel > 0
+		elr = elr || (u.Feature == metadata.EligibleLeaderReplicasVersionFeature && u.MaxVersionLevel > 0)
 	}
 	if elr {
 		records = append(c.elrSafety(), records...)
@@ -176,7 +176,7 @@ func (c *Controller) updateMetadataVersion(level int16, kind int8) (*schema.Feat
 func (c *Controller) notSupported(name string, level int16) string {
 	why := func(who string, lo, hi int16) string {
 		switch {
-		case level == 0 && lo == 0 || level >= lo && level <= hi:
+		case (level == 0 && lo == 0) || (level >= lo && level <= hi):
 			return ""
 		case lo == 0 && hi == 0:
 			return who + " does not support this feature."

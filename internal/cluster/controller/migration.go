@@ -151,7 +151,7 @@ func (m *Migration) screen(req kmsg.Request) error {
 	case *kmsg.CreateACLsRequest:
 		// Brokers in ZooKeeper mode would not enforce such an ACL.
 		for _, a := range q.Creations {
-			if a.ResourceName != "" && !znode.ValidName(a.ResourceName) || a.Operation > kmsg.ACLOperationDescribeTokens {
+			if (a.ResourceName != "" && !znode.ValidName(a.ResourceName)) || a.Operation > kmsg.ACLOperationDescribeTokens {
 				return kerr.InvalidRequest.With("ZooKeeper cannot hold the ACL for %q. Create it after the migration.", a.ResourceName)
 			}
 		}

@@ -29,7 +29,7 @@ func TestMigrationNeedsAnOldVersion(t *testing.T) {
 	for version, fits := range map[metadata.Version]bool{12: false, 13: true, 21: true, 22: false} {
 		res, err := New(Options{Migrates: true}, metadata.Empty(), 1, 0, time.Time{}).Activate(false, bootstrap(version))
 		begins := slices.ContainsFunc(res.Records, func(r Record) bool { return r.Message.Info().Name == "ZkMigrationStateRecord" })
-		if begins != fits || !fits && (err == nil || !strings.Contains(err.Error(), "--release-version")) {
+		if begins != fits || (!fits && (err == nil || !strings.Contains(err.Error(), "--release-version"))) {
 			t.Errorf("%v: begins %v, %v", version, begins, err)
 		}
 	}

@@ -110,7 +110,7 @@ func newPlacer(random Rand, brokers []usable) *placer {
 	return p
 }
 
-func sameText(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func sameText(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 // bucket returns the index of the bucket where java.util.HashMap stores the name.
 func (r *rack) bucket(buckets int) int {

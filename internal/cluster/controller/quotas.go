@@ -232,7 +232,7 @@ func isHost(s string) bool {
 		}
 		numeric = strings.Trim(label, "0123456789") == ""
 		for _, r := range label {
-			if !(r == '-' || r == '_' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z') {
+			if !(r == '-' || r == '_' || (r >= '0' && r <= '9') || (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')) {
 				return false
 			}
 		}

@@ -76,7 +76,7 @@ func (k *losing) after(seconds time.Duration, replicas, obstacle string) {
 	k.t.Helper()
 	k.pass(seconds * time.Second)
 	got, why := fmt.Sprint(k.partition("t", 0).Replicas), safeguard.StatusOf(k.c.Image()).Obstacle
-	if got != replicas || !strings.Contains(why, obstacle) || obstacle == "" && why != "" {
+	if got != replicas || !strings.Contains(why, obstacle) || (obstacle == "" && why != "") {
 		k.t.Errorf("got the replicas %s and the obstacle %q, want %s and %q", got, why, replicas, obstacle)
 	}
 }

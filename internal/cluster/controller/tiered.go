@@ -72,7 +72,7 @@ func (c *Controller) NoteAcceptedLosses(res Result) Result {
 			continue
 		}
 		t := img.TopicByID(r.TopicID)
-		if t == nil || !safeguard.IsTiered(img, t.Name) || !res.Commanded && !c.uncleanElection(t.Name) {
+		if t == nil || !safeguard.IsTiered(img, t.Name) || (!res.Commanded && !c.uncleanElection(t.Name)) {
 			continue
 		}
 		p, _ := t.Partition(r.PartitionID)

@@ -32,7 +32,7 @@ func TestCreateTopics(t *testing.T) {
 		t.Fatalf("%+v", ok)
 	}
 	for _, c := range ok.Configs {
-		if c.Name == "retention.ms" && (*c.Value != "3600000" || c.Source != 4) || c.Name == "min.insync.replicas" && c.Source != 3 || c.Name == "segment.bytes" && c.Source != 5 {
+		if (c.Name == "retention.ms" && (*c.Value != "3600000" || c.Source != 4)) || (c.Name == "min.insync.replicas" && c.Source != 3) || (c.Name == "segment.bytes" && c.Source != 5) {
 			t.Errorf("%s=%s source %d", c.Name, *c.Value, c.Source)
 		}
 	}
@@ -305,7 +305,7 @@ func TestConfigsOfOtherResources(t *testing.T) {
 			v = nil
 		}
 		code, msg := alterOne(k, kind, resource, name, op, v)
-		if want == nil && code != 0 || want != nil && (code != want.Code || msg != text) {
+		if (want == nil && code != 0) || (want != nil && (code != want.Code || msg != text)) {
 			t.Errorf("%s %s=%s: %v %q", resource, name, value, kerr.ForCode(code), msg)
 		}
 	}

@@ -292,7 +292,7 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 		if err != nil {
 			return false, err
 		}
-		if n == 0 || res.Atomic && n < len(records) {
+		if n == 0 || (res.Atomic && n < len(records)) {
 			return false, controller.ErrTooLarge
 		}
 		d.attribute(author)
@@ -318,7 +318,7 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 		d.log.Info(n.Text, n.Args...)
 	}
 	d.repair(now, elected, returned)
-	if res.Query != nil || res.Survey != nil && d.opt.Ask != nil {
+	if res.Query != nil || (res.Survey != nil && d.opt.Ask != nil) {
 		d.runQuery(now, res, nil)
 	}
 	return true, nil

@@ -133,7 +133,7 @@ func (m *Meters) trackBroker(req kmsg.Request, resp kmsg.Response, arrived time.
 	switch req := req.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
 		_, known := m.LastHeartbeat(kafka.BrokerID(req.BrokerID))
-		if r, ok := resp.(*kmsg.BrokerHeartbeatResponse); known || ok && r.ErrorCode == 0 {
+		if r, ok := resp.(*kmsg.BrokerHeartbeatResponse); known || (ok && r.ErrorCode == 0) {
 			m.heartbeats.Store(kafka.BrokerID(req.BrokerID), arrived)
 		}
 	case *kmsg.UnregisterBrokerRequest:

@@ -260,14 +260,14 @@ func TestTimeout(t *testing.T) {
 		time.Sleep(5500 * time.Millisecond)
 		synctest.Wait()
 		for i, a := range late {
-			if over := i >= 5; a.responses != 0 != over || over && !errors.Is(a.err, kerr.RequestTimedOut) {
+			if over := i >= 5; a.responses != 0 != over || (over && !errors.Is(a.err, kerr.RequestTimedOut)) {
 				t.Errorf("%d: %+v", i, a)
 			}
 		}
 		l.Committed(log.last())
 		synctest.Wait()
 		for i, a := range late {
-			if a.responses != 1 || i < 5 && a.err != nil {
+			if a.responses != 1 || (i < 5 && a.err != nil) {
 				t.Errorf("%d: %+v", i, a)
 			}
 		}

@@ -294,7 +294,7 @@ func TestOutdatedRegistration(t *testing.T) {
 	s.running()
 	f := func(want Kind, a Answer) {
 		t.Helper()
-		if r := s.ask(); r.Kind != want || want == Heartbeat && r.BrokerEpoch != 40 {
+		if r := s.ask(); r.Kind != want || (want == Heartbeat && r.BrokerEpoch != 40) {
 			t.Fatalf("request %+v, want kind %d", r, want)
 		}
 		s.b.Answered(s.now, a)

@@ -63,7 +63,7 @@ type Disk struct {
 
 // CanReplace reports whether d is healthy, and has the space or the speed that bad lacks.
 func (d Disk) CanReplace(bad Disk) bool {
-	return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)
+	return d.Probed && !d.Impaired && (bad.Full || (bad.Slow && d.Lag*farSlower <= bad.Lag))
 }
 
 // Disks describes the directories of one broker process.
@@ -337,7 +337,7 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 		all = append(all, d.describe(now))
 	}
 	changed := !slices.EqualFunc(all, m.own.Dirs, sameVerdict)
-	if changed || asked && m.passed(now, m.own.at.Add(round)) {
+	if changed || (asked && m.passed(now, m.own.at.Add(round))) {
 		m.own = description{Disks{m.self.ID, m.self.Epoch, all}, m.own.number + 1, now}
 		m.ready.ReviewPauses = m.ready.ReviewPauses || m.own.impaired()
 		m.relayed = true

@@ -60,7 +60,7 @@ func (m *Machine) needsPing(now time.Time, l *link, unbacked bool) bool {
 	switch {
 	case m.untold(l):
 		return true
-	case l.neighbor() && (!l.closed.IsZero() || l.Silence > 0 && m.late(now, l.heard)):
+	case l.neighbor() && (!l.closed.IsZero() || (l.Silence > 0 && m.late(now, l.heard))):
 		return true
 	case l.leader && l.Silence > 0 && m.late(now, l.answered):
 		return true // the fetcher may be busy or throttled, but the leader must hear from this node
@@ -81,7 +81,7 @@ func (m *Machine) judgeNeighbors(now time.Time, alone bool) {
 			continue
 		case l.refuses(now):
 			l.finding = refuses
-		case l.gone(now) || !l.closed.IsZero() && m.passed(now, later(l.closed, m.fresh).Add(reconnect)):
+		case l.gone(now) || (!l.closed.IsZero() && m.passed(now, later(l.closed, m.fresh).Add(reconnect))):
 			l.finding = gone
 		case m.silent(now, l, l.heard):
 			l.finding = silent
@@ -138,7 +138,7 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 		m.say(Unreachable, "followers", f.NotFetching, "silentFor", since(now, last))
 	}
 	changed := !slices.Equal(f.Silent, m.followers.Silent) || !slices.Equal(f.Lost, m.followers.Lost) || !slices.Equal(f.NotFetching, m.followers.NotFetching)
-	if changed || len(f.Silent)+len(f.NotFetching) > 0 && m.passed(now, m.followersAt.Add(overdue)) {
+	if changed || (len(f.Silent)+len(f.NotFetching) > 0 && m.passed(now, m.followersAt.Add(overdue))) {
 		m.followers, m.followersAt = f, now
 		m.ready.Followers = new(f)
 	}
@@ -204,8 +204,8 @@ func (m *Machine) judgeBroker(now time.Time, l *link) []kafka.BrokerID {
 	}
 	// A new controller may never have had a connection from the broker. That is as good as a closed
 	// one, except with Kafka's brokers, which may need seconds to find it.
-	closed := !l.closed.IsZero() || l.Silence > 0 && len(l.conns) == 0
-	refused := most == refuses || l.refuses(now) && !l.closed.IsZero() && (witnesses != nil || m.needsNoWitness(now, l))
+	closed := !l.closed.IsZero() || (l.Silence > 0 && len(l.conns) == 0)
+	refused := most == refuses || (l.refuses(now) && !l.closed.IsZero() && (witnesses != nil || m.needsNoWitness(now, l)))
 	if from := later(l.closed, m.fresh); !l.ended && closed && refused && m.passed(now, from.Add(refusal)) {
 		l.ended = true
 		m.say(BrokerEnded, "broker", l.ID, "brokerEpoch", l.Epoch, "closedFor", since(now, from), "refusedHere", l.refuses(now), "witnesses", witnesses)

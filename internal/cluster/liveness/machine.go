@@ -99,7 +99,7 @@ func (m *Machine) SetVoters(now time.Time, voters []kafka.BrokerID) {
 // SetController sets the quorum's leader, which is NoBroker during an election. active is set if
 // this node is the active controller. After it has resigned, it is still the leader of that epoch.
 func (m *Machine) SetController(now time.Time, leader kafka.BrokerID, active bool) {
-	if active || leader != kafka.NoBroker && leader != m.controller {
+	if active || (leader != kafka.NoBroker && leader != m.controller) {
 		// The same trouble may have cut this node off from the controller and from its neighbors.
 		m.controller = leader
 		m.forgetFailures(now)
@@ -138,7 +138,7 @@ func (m *Machine) assign(now time.Time) {
 		serving := registered && !b.Fenced && !m.self.Fenced
 		l.become(now, role{
 			leader: serving && m.self.follows(id), follower: serving && b.follows(m.self.ID),
-			backer: id == m.controller || m.active && slices.Contains(m.voters, id), governed: m.active && registered,
+			backer: id == m.controller || (m.active && slices.Contains(m.voters, id)), governed: m.active && registered,
 		})
 		links = append(links, l)
 		if l.backer {
@@ -231,12 +231,12 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 		m.wake(now)
 	}
 	m.lastSign = now
-	if l == nil || (e.Kind == Heartbeat || e.Kind == ReplicaFetch) && e.Epoch >= 0 && e.Epoch < l.Epoch {
+	if l == nil || ((e.Kind == Heartbeat || e.Kind == ReplicaFetch) && e.Epoch >= 0 && e.Epoch < l.Epoch) {
 		return
 	}
 	// A new process uses the quorum before it registers, so that traffic doesn't identify one.
 	identifies := e.Kind != MetadataFetch && e.Kind != MetadataAnswered && e.Kind != QuorumAnswered
-	if l.judged() || l.disconnected && identifies {
+	if l.judged() || (l.disconnected && identifies) {
 		m.at(now)
 	}
 	l.disconnected = l.disconnected && !identifies

@@ -95,7 +95,7 @@ func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 func (c Copy) Comparing() bool { return c.compared == awaited && c.Epoch != c.of.LeaderEpoch-1 }
 
 // HalfAnswered reports whether the copy's end is known, but another query may say more.
-func (c Copy) HalfAnswered() bool { return c.Comparing() || c.End >= 0 && c.MayAnswer() }
+func (c Copy) HalfAnswered() bool { return c.Comparing() || (c.End >= 0 && c.MayAnswer()) }
 
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.

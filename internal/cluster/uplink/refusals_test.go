@@ -23,7 +23,7 @@ func TestRefusals(t *testing.T) {
 		t.Helper()
 		out.Reset()
 		r.log(log, begin.Add(after), err, o)
-		if got := out.String(); want == "" && got != "" || !strings.Contains(got, want) {
+		if got := out.String(); (want == "" && got != "") || !strings.Contains(got, want) {
 			t.Errorf("after %v, %v: logged %q, want %q", after, err, got, want)
 		}
 	}

@@ -360,7 +360,7 @@ func TestRequestsOfThisBroker(t *testing.T) {
 		}
 		check := func(err error) {
 			t.Helper()
-			if want == nil && err != nil || want != nil && !errors.Is(err, want) {
+			if (want == nil && err != nil) || (want != nil && !errors.Is(err, want)) {
 				t.Errorf("%T: %v, want %v", last, err, want)
 			}
 		}

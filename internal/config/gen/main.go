@@ -70,8 +70,8 @@ func generate() ([]byte, error) {
 
 // perListener reports whether a key must be read for a listener, with Security or ForListener.
 func perListener(key string) bool {
-	return key == "connections.max.reauth.ms" || strings.HasPrefix(key, "ssl.") && !strings.HasPrefix(key, "ssl.allow.") ||
-		strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(key, "sasl.mechanism.")
+	return key == "connections.max.reauth.ms" || (strings.HasPrefix(key, "ssl.") && !strings.HasPrefix(key, "ssl.allow.")) ||
+		(strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(key, "sasl.mechanism."))
 }
 
 // accessor writes the method for a key. value is an expression of type Value.

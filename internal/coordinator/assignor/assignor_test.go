@@ -146,7 +146,7 @@ func check(t *testing.T, g *Group, got []Assignment) {
 	}
 	for i, m := range g.Members {
 		for n, topic := range got[i] {
-			if !slices.Contains(m.Topics, topic.ID) || n > 0 && got[i][n-1].ID.Compare(topic.ID) >= 0 || len(topic.Partitions) == 0 || !slices.IsSorted(topic.Partitions) {
+			if !slices.Contains(m.Topics, topic.ID) || (n > 0 && got[i][n-1].ID.Compare(topic.ID) >= 0) || len(topic.Partitions) == 0 || !slices.IsSorted(topic.Partitions) {
 				t.Fatalf("%s has %v", m.ID, got[i])
 			}
 			for _, p := range topic.Partitions {

@@ -90,7 +90,7 @@ func shareOut(n int, before [][]int) [][]int {
 	quota, extra := places*n/members, places*n%members
 	got, taken := make([][]int, members), make([]int, n)
 	take := func(m, p int) bool {
-		if taken[p] == places || places > 1 && slices.Contains(got[m], p) {
+		if taken[p] == places || (places > 1 && slices.Contains(got[m], p)) {
 			return false
 		}
 		got[m] = append(got[m], p)

@@ -237,7 +237,7 @@ func (h *loads) add(n int) {
 func (h loads) Len() int { return len(h) }
 
 func (h loads) Less(i, j int) bool {
-	return h[i].load < h[j].load || h[i].load == h[j].load && h[i].order < h[j].order
+	return h[i].load < h[j].load || (h[i].load == h[j].load && h[i].order < h[j].order)
 }
 
 func (h loads) Swap(i, j int) { h[i], h[j] = h[j], h[i] }

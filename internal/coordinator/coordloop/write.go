@@ -193,7 +193,7 @@ func (r *Runner[S]) append(now time.Time, batch []byte, o replica.AppendOptions)
 	}
 	r.at.Count(replica.Produces, 1)
 	a, err := r.at.Append(now, v, o, nil)
-	if errors.Is(err, kerr.NotLeaderOrFollower) || errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFull) {
+	if errors.Is(err, kerr.NotLeaderOrFollower) || (errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFull)) {
 		return a, ErrEnded
 	}
 	if err != nil {

@@ -108,7 +108,7 @@ func (s *Shard) hasCapacity(g *classicGroup, member string) bool {
 	case classicEmpty:
 		return true
 	case classicPreparing:
-		return m != nil && m.join != coordinator.NoCall || g.joining < most
+		return (m != nil && m.join != coordinator.NoCall) || g.joining < most
 	default:
 		return m != nil || len(g.members) < most
 	}
@@ -183,7 +183,7 @@ func (s *Shard) joinKnown(now time.Time, g *classicGroup, j *joiner, out *coordi
 	})
 	// The client may have missed the response to its last JoinGroup. The leader of a stable group,
 	// however, joins again in order to reassign partitions, for example because there are new ones.
-	if same && (g.phase == classicCompleting || g.phase == classicStable && g.leader != id) {
+	if same && (g.phase == classicCompleting || (g.phase == classicStable && g.leader != id)) {
 		out.Replies = append(out.Replies, coordinator.Reply{To: j.call, Response: g.joined(m)})
 		return
 	}
@@ -351,8 +351,8 @@ func (g *classicGroup) checkSync(req *kmsg.SyncGroupRequest) error {
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration
 	}
-	if req.ProtocolType != nil && g.protocolOf != "" && *req.ProtocolType != g.protocolOf ||
-		req.Protocol != nil && g.protocol != nil && *req.Protocol != *g.protocol {
+	if (req.ProtocolType != nil && g.protocolOf != "" && *req.ProtocolType != g.protocolOf) ||
+		(req.Protocol != nil && g.protocol != nil && *req.Protocol != *g.protocol) {
 		return kerr.InconsistentGroupProtocol
 	}
 	return nil

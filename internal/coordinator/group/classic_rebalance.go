@@ -231,7 +231,7 @@ func (s *Shard) keepAlive(now time.Time, g *classicGroup, m *classicMember, time
 // newMemberTimeout.
 func (s *Shard) expireSession(now time.Time, g *classicGroup, m *classicMember) (out coordinator.Result) {
 	if s.groups[g.id] != g || g.byID[m.id] != m ||
-		!m.fresh && (m.join != coordinator.NoCall || m.sync != coordinator.NoCall) {
+		(!m.fresh && (m.join != coordinator.NoCall || m.sync != coordinator.NoCall)) {
 		return out
 	}
 	s.noteMember(now, g, classicExpired, m.identity(), sessionExpired)

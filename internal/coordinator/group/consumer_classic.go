@@ -154,7 +154,7 @@ func (g *consumerGroup) syncClassic(s *Shard, now time.Time, call coordinator.Ca
 		return coordinator.Answer(call, syncError(err))
 	}
 	protocol := &m.ClassicMemberMetadata.SupportedProtocols[0]
-	if req.ProtocolType != nil && *req.ProtocolType != consumerProtocolType || req.Protocol != nil && *req.Protocol != protocol.Name {
+	if (req.ProtocolType != nil && *req.ProtocolType != consumerProtocolType) || (req.Protocol != nil && *req.Protocol != protocol.Name) {
 		return coordinator.Answer(call, syncError(kerr.InconsistentGroupProtocol))
 	}
 	// A member that must revoke partitions has already rejoined. It will rejoin once more after
@@ -184,7 +184,7 @@ func (g *consumerGroup) heartbeatClassic(s *Shard, now time.Time, call coordinat
 	}
 	s.watchSession(now, g.id, m.id, millis(m.ClassicMemberMetadata.SessionTimeoutMs))
 	resp := kmsg.NewPtrHeartbeatResponse()
-	if m.MemberEpoch < g.targetEpoch || m.State == memberRevoking || m.State == memberWaiting && !g.waits(m) || s.lacksTarget(now, g) {
+	if m.MemberEpoch < g.targetEpoch || m.State == memberRevoking || (m.State == memberWaiting && !g.waits(m)) || s.lacksTarget(now, g) {
 		resp.ErrorCode = kerr.RebalanceInProgress.Code
 		s.mustJoin(now, g, m)
 	}
@@ -194,7 +194,7 @@ func (g *consumerGroup) heartbeatClassic(s *Shard, now time.Time, call coordinat
 // lacksTarget reports whether a group needs a new target that only a JoinGroup can compute, because
 // no member sends the heartbeats of the consumer protocol. Kafka leaves such a group as it is.
 func (s *Shard) lacksTarget(now time.Time, g *consumerGroup) bool {
-	return g.classic == len(g.members) && (g.epoch > g.targetEpoch || !now.Before(g.refreshAt) && s.metadataHash(g.topics) != g.hash)
+	return g.classic == len(g.members) && (g.epoch > g.targetEpoch || (!now.Before(g.refreshAt) && s.metadataHash(g.topics) != g.hash))
 }
 
 // waits reports whether another member still owns any partition in m's target.

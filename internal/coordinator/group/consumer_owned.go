@@ -76,7 +76,7 @@ func mergeOwned(a, b []ownedTopic) []ownedTopic {
 			x, y := &a[0], &b[0]
 			i, j := 0, 0
 			for i < len(x.Partitions) || j < len(y.Partitions) {
-				if j == len(y.Partitions) || i < len(x.Partitions) && x.Partitions[i] < y.Partitions[j] {
+				if j == len(y.Partitions) || (i < len(x.Partitions) && x.Partitions[i] < y.Partitions[j]) {
 					out = appendOwned(out, x.TopicID, x.Partitions[i], x.AssignmentEpochs[i])
 					i++
 					continue

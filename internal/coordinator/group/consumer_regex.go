@@ -63,7 +63,7 @@ func (c *consumerChange) setRegex(mayDescribe func(topic string) bool) (regexCha
 	if age < 0 {
 		last = -1 // written by a coordinator whose clock was ahead
 	}
-	if c.s.timers.Has(key) || last >= 0 && age <= minRegexRefresh {
+	if c.s.timers.Has(key) || (last >= 0 && age <= minRegexRefresh) {
 		return change, nil
 	}
 	after := maps.Clone(g.regexes)

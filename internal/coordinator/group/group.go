@@ -86,7 +86,7 @@ type committer struct {
 // empty group does so for administrators and for consumers that assign partitions themselves. Old
 // transactional producers don't send a member id.
 func (by *committer) needsNoMember(g group) bool {
-	return by.generation < 0 && g.empty() || by.transactional && by.generation == -1 && by.member == "" && by.instance == nil
+	return (by.generation < 0 && g.empty()) || (by.transactional && by.generation == -1 && by.member == "" && by.instance == nil)
 }
 
 // perPartition checks whether offsets of a partition may be committed. The topic's id is zero if

@@ -41,7 +41,7 @@ func (s *Shard) expired(now time.Time) []coordinator.Record {
 			for n, p := range topics[i].all() {
 				if s.isKept(topic, p) {
 					left = true
-				} else if s.topicGone(topic, p) || !used && p.pending == nil && p.committed.expired(now.UnixMilli(), since.since, keep.Milliseconds()) {
+				} else if s.topicGone(topic, p) || (!used && p.pending == nil && p.committed.expired(now.UnixMilli(), since.since, keep.Milliseconds())) {
 					out = append(out, offsetTombstone(name, topic, n))
 					s.count(OffsetExpired, 1)
 				} else {
@@ -68,7 +68,7 @@ const clockDifference = time.Minute
 func (s *Shard) topicGone(topic string, p *partitionOffsets) bool {
 	t, known := s.image.Topic(topic), s.image.Provenance().Timestamp
 	gone := func(o *offset) bool {
-		return o.committed+clockDifference.Milliseconds() < known && (t == nil || !o.topic.IsZero() && o.topic != t.ID)
+		return o.committed+clockDifference.Milliseconds() < known && (t == nil || (!o.topic.IsZero() && o.topic != t.ID))
 	}
 	if p.has() && !gone(&p.committed) {
 		return false

@@ -22,7 +22,7 @@ func isSaved(topic string) bool { return strings.HasPrefix(topic, savedPrefix) }
 
 // hides reports whether lists and metrics leave out the offsets under a name.
 func (s *Shard) hides(topic string) bool {
-	return isSaved(topic) || undelete.Named(s.image, topic) != nil && s.image.Topic(topic) == nil
+	return isSaved(topic) || (undelete.Named(s.image, topic) != nil && s.image.Topic(topic) == nil)
 }
 
 // owner returns the ID of the topic that an offset belongs to. If the commit has none, that is the
@@ -46,13 +46,13 @@ func (s *Shard) isKept(topic string, p *partitionOffsets) bool {
 	if !p.has() {
 		o = &p.pending[0].offset
 	}
-	return isSaved(topic) || undelete.Any(s.image) && undelete.Has(s.image, s.owner(topic, o))
+	return isSaved(topic) || (undelete.Any(s.image) && undelete.Has(s.image, s.owner(topic, o)))
 }
 
 // movesOffsets reports whether settleKept may have work after a change of the metadata.
 func movesOffsets(image *metadata.Image, changes *metadata.Changes) bool {
 	for t := range changes.Topics() {
-		if t.Former != "" || t.Created && undelete.Named(image, t.Name) != nil {
+		if t.Former != "" || (t.Created && undelete.Named(image, t.Name) != nil) {
 			return true
 		}
 	}
@@ -101,7 +101,7 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 			o = p.pending[0].offset
 		}
 		o.topic = s.owner(t.name, &o)
-		if o.topic.IsZero() || named != nil && named.ID == o.topic {
+		if o.topic.IsZero() || (named != nil && named.ID == o.topic) {
 			if !m.anyKept {
 				return // without kept topics, one partition speaks for all
 			}
@@ -112,7 +112,7 @@ func (m *offsetMoves) settle(t *topicOffsets) {
 		switch live := s.image.TopicByID(o.topic); {
 		case live != nil:
 			there := s.offsets.get(m.group, live.Name, n)
-			if p.has() && (there == nil || !there.has() || s.owner(live.Name, &there.committed) != o.topic && !there.committed.topic.IsZero()) {
+			if p.has() && (there == nil || !there.has() || (s.owner(live.Name, &there.committed) != o.topic && !there.committed.topic.IsZero())) {
 				m.write(&m.restores, live.Name, n, &o)
 			}
 		case undelete.Has(s.image, o.topic):

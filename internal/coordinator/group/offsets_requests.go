@@ -75,7 +75,7 @@ func (s *Shard) checkCommit(group string, by *committer) (perPartition, error) {
 		return nil, nil // the commit creates the group
 	}
 	// Older clients don't expect GROUP_ID_NOT_FOUND.
-	if by.transactional && by.version < 6 || !by.transactional && by.version < 9 {
+	if (by.transactional && by.version < 6) || (!by.transactional && by.version < 9) {
 		return nil, kerr.IllegalGeneration
 	}
 	return nil, groupNotFound(group)

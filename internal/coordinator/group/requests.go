@@ -26,7 +26,7 @@ func (s *Shard) ListGroups(call coordinator.Call, req *kmsg.ListGroupsRequest) c
 	resp := kmsg.NewPtrListGroupsResponse()
 	read := reader{s: s}
 	for _, g := range read.groups() {
-		if len(states) > 0 && !states[strings.ToLower(g.state())] || len(types) > 0 && !types[g.kind()] {
+		if (len(states) > 0 && !states[strings.ToLower(g.state())]) || (len(types) > 0 && !types[g.kind()]) {
 			continue
 		}
 		resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.name(), ProtocolType: g.protocolType(), GroupState: g.state(), GroupType: g.kind()})

@@ -81,7 +81,7 @@ func (s *Shard) ShareGroupHeartbeat(now time.Time, call coordinator.Call, from C
 	} else if changed {
 		s.note(now, g.id, "member has changed its subscription", "topics", topicList(c.m.SubscribedTopicNames), "member", c.id)
 	}
-	if hash := s.metadataHash(c.topics); changed || hash != g.hash || g.targetEpoch >= g.epoch && s.hasUnassigned(g) {
+	if hash := s.metadataHash(c.topics); changed || hash != g.hash || (g.targetEpoch >= g.epoch && s.hasUnassigned(g)) {
 		c.epoch++
 		c.add(&schema.ShareGroupMetadataKey{GroupID: g.id}, &schema.ShareGroupMetadataValue{Epoch: c.epoch, MetadataHash: hash})
 		s.note(now, g.id, "share group needs a new assignment", "epoch", c.epoch)

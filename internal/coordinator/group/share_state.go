@@ -98,7 +98,7 @@ func (c *shareChange) initializeNew() *kmsg.InitializeShareGroupStateRequest {
 			continue
 		}
 		stored := c.g.stored[t.ID]
-		if len(stored.initialized) >= t.Len() || stored.busy() && c.s.timers.Has(initializationTimer(c.g.id, t.ID)) {
+		if len(stored.initialized) >= t.Len() || (stored.busy() && c.s.timers.Has(initializationTimer(c.g.id, t.ID))) {
 			continue
 		}
 		// In a new topic, share.auto.offset.reset decides where the group starts. A partition added

@@ -27,7 +27,7 @@ func (c *streamsChange) response() *kmsg.StreamsGroupHeartbeatResponse {
 		a := describeTasks(c.m.Assigned)
 		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = a.ActiveTasks, a.StandbyTasks, a.WarmupTasks
 	}
-	if c.endpointChanged() || changed && c.m.UserEndpoint != nil {
+	if c.endpointChanged() || (changed && c.m.UserEndpoint != nil) {
 		g.endpointEpoch++
 	}
 	if g.endpointEpoch != c.req.EndpointInformationEpoch {

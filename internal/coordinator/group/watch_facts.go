@@ -19,7 +19,7 @@ import (
 func (s *Shard) LagFacts(now time.Time, wanted func(group string) bool, starts map[string]map[int32]kafka.Offset) (all []*lag.Facts) {
 	held := s.holdsRestoredOffsets(now, s.opts.Config().OffsetsRetention())
 	for name, g := range s.groups { // in any order, as the comment says
-		if !wanted(name) || starts != nil && !s.mayBeBelow(g, starts) {
+		if !wanted(name) || (starts != nil && !s.mayBeBelow(g, starts)) {
 			continue
 		}
 		f := &lag.Facts{Name: name, Type: g.kind(), State: g.state(), ObservedFor: now.Sub(s.watches.since), OffsetsOnly: g.protocolType() == ""}
@@ -106,7 +106,7 @@ func (s *Shard) mayBeBelow(g group, starts map[string]map[int32]kafka.Offset) bo
 	}
 	for _, t := range s.offsets.groups[g.name()] {
 		for partition, start := range starts[t.name] { // any order yields the same result
-			if p := t.get(partition); p != nil && p.committed.offset < start || p == nil && wasLeft(g) {
+			if p := t.get(partition); (p != nil && p.committed.offset < start) || (p == nil && wasLeft(g)) {
 				return true
 			}
 		}
@@ -194,7 +194,7 @@ func (g *classicGroup) describeMembers(s *Shard, now time.Time, f *lag.Facts) {
 	}
 	for _, m := range g.members {
 		c := m.identity().client()
-		if g.phase == classicPreparing && m.join == coordinator.NoCall || g.phase == classicCompleting && m.id == g.leader {
+		if (g.phase == classicPreparing && m.join == coordinator.NoCall) || (g.phase == classicCompleting && m.id == g.leader) {
 			f.AwaitedMember = c
 		}
 		var has schema.ConsumerProtocolAssignment
@@ -204,7 +204,7 @@ func (g *classicGroup) describeMembers(s *Shard, now time.Time, f *lag.Facts) {
 			}
 		}
 	}
-	if !g.topicsKnown || g.previous == classicEmpty && g.phase == classicPreparing {
+	if !g.topicsKnown || (g.previous == classicEmpty && g.phase == classicPreparing) {
 		for i := range f.Positions {
 			f.Positions[i].Unsubscribed = false // the subscriptions aren't known
 		}

@@ -255,7 +255,7 @@ func dump(s *Shard) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		fmt.Fprintf(&b, "group %s", name)
-		if g, ok := s.groups[name].(*classicGroup); ok && (g.phase == classicStable || g.phase == classicEmpty && g.generation > 0) {
+		if g, ok := s.groups[name].(*classicGroup); ok && (g.phase == classicStable || (g.phase == classicEmpty && g.generation > 0)) {
 			fmt.Fprintf(&b, ": %v generation %d type %q leader %q topics %q %v", g.phase, g.generation, g.protocolOf, g.leader, g.topics, g.topicsKnown)
 			if g.empty() {
 				fmt.Fprintf(&b, " since %d", g.since)

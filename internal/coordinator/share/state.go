@@ -96,7 +96,7 @@ func flatten(all []Batch) (out []Batch) {
 	a, b := flatten(all[:len(all)/2]), flatten(all[len(all)/2:])
 	out = make([]Batch, 0, len(a)+len(b))
 	for len(a)+len(b) > 0 {
-		if len(a) == 0 || len(b) > 0 && b[0].before(a[0]) {
+		if len(a) == 0 || (len(b) > 0 && b[0].before(a[0])) {
 			a, b = b, a
 		}
 		piece := a[0]

@@ -19,7 +19,7 @@ func TestCombine(t *testing.T) {
 		for at := start; at < 50; at++ {
 			best := Batch{at, at, 0, -1}
 			for _, b := range in {
-				if b.First <= at && at <= b.Last && (b.Count > best.Count || b.Count == best.Count && b.Status > best.Status) {
+				if b.First <= at && at <= b.Last && (b.Count > best.Count || (b.Count == best.Count && b.Status > best.Status)) {
 					best.Count, best.Status = b.Count, b.Status
 				}
 			}
@@ -36,7 +36,7 @@ func TestCombine(t *testing.T) {
 func TestParseKey(t *testing.T) {
 	f := func(text string, want bool) {
 		t.Helper()
-		if k, ok := ParseKey(text); ok != want || ok && k.String() != text {
+		if k, ok := ParseKey(text); ok != want || (ok && k.String() != text) {
 			t.Errorf("%q: %v, %v", text, k, ok)
 		}
 	}

@@ -138,7 +138,7 @@ func (a *assignment) place(role Role, tasks []TaskID) {
 }
 
 func (a *assignment) hasCapacity(w *worker) bool {
-	return len(w.tasks) < a.quota || len(w.tasks) == a.quota && a.extra > 0
+	return len(w.tasks) < a.quota || (len(w.tasks) == a.quota && a.extra > 0)
 }
 
 func (a *assignment) give(w *worker, t TaskID, role Role) {
@@ -152,7 +152,7 @@ func (a *assignment) give(w *worker, t TaskID, role Role) {
 // Among equals, it chooses the least loaded process.
 func (a *assignment) leastLoaded(t TaskID) (best *worker) {
 	for _, w := range a.workers {
-		better := best == nil || len(w.tasks) < len(best.tasks) || len(w.tasks) == len(best.tasks) && w.process.lighter(best.process)
+		better := best == nil || len(w.tasks) < len(best.tasks) || (len(w.tasks) == len(best.tasks) && w.process.lighter(best.process))
 		if better && !w.process.has[t] {
 			best = w
 		}

@@ -38,7 +38,7 @@ func (p Progress) Reached(epoch int32) bool { return p.State == Stable && p.Epoc
 // in any role.
 func (p Progress) Blocks(t Task, sameProcess bool) bool {
 	for _, held := range []Tasks{p.Assigned, p.Revoking} {
-		if role, ok := held.roleOf(t.TaskID); ok && (sameProcess || role == Active && t.Role == Active) {
+		if role, ok := held.roleOf(t.TaskID); ok && (sameProcess || (role == Active && t.Role == Active)) {
 			return true
 		}
 	}
@@ -49,7 +49,7 @@ func (p Progress) Blocks(t Task, sameProcess bool) bool {
 // blocked reports whether any other member Blocks a task.
 func (p Progress) Advance(target Tasks, targetEpoch int32, reported Tasks, blocked func(Task) bool) Progress {
 	holds := func(ts Tasks) bool { return len(ts) > 0 && (reported == nil || slices.ContainsFunc(ts, reported.Has)) }
-	if p.Reached(targetEpoch) || p.State == Revoking && holds(p.Revoking) {
+	if p.Reached(targetEpoch) || (p.State == Revoking && holds(p.Revoking)) {
 		return p
 	}
 	// A member keeps its copy of a task's state while the role changes, because restoring it can

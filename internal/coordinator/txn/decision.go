@@ -37,7 +37,7 @@ func (t *transaction) remember(old *schema.TransactionLogValue) {
 	}
 	newEpoch := v.ProducerID != old.ProducerID || v.ProducerEpoch != old.ProducerEpoch
 	h.identified = State(old.TransactionStatus) == Ongoing && state.preparing() && newEpoch && !h.epochShared
-	h.epochShared = !newEpoch && (h.epochShared || state.preparing() && State(old.TransactionStatus) == Ongoing)
+	h.epochShared = !newEpoch && (h.epochShared || (state.preparing() && State(old.TransactionStatus) == Ongoing))
 }
 
 // LastDecision returns the last complete transaction that was the only one of its epoch, or nil.

@@ -29,7 +29,7 @@ func (s *Shard) Describe(call coordinator.Call, id string) coordinator.Result {
 	// Partitions are no longer part of the transaction once their marker has been written. A record
 	// only follows the decision after all of them.
 	marked := func(p kafka.TopicPartition) bool {
-		return state.preparing() && (v != t.value || t.unmarked != nil && !t.unmarked[p])
+		return state.preparing() && (v != t.value || (t.unmarked != nil && !t.unmarked[p]))
 	}
 	d := kmsg.NewDescribeTransactionsResponseTransactionState()
 	d.TransactionalID, d.State, d.ProducerID, d.ProducerEpoch = id, state.String(), v.ProducerID, v.ProducerEpoch

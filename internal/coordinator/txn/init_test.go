@@ -49,7 +49,7 @@ func TestInitAborts(t *testing.T) {
 		}
 		w.mark(nil)
 		next, err := w.init("x", p)
-		if version == 2 && (err != nil || next != producer{p.id, p.epoch + 1}) || version < 2 && code(err) != kerr.ProducerFenced.Code {
+		if (version == 2 && (err != nil || next != producer{p.id, p.epoch + 1})) || (version < 2 && code(err) != kerr.ProducerFenced.Code) {
 			t.Errorf("transaction.version %d: the producer itself gets %v %v", version, next, err)
 		}
 		if next, err = w.init("x", nobody); err != nil || next.epoch != p.epoch+2 {

@@ -24,7 +24,7 @@ func (s *Shard) inherited(id kafka.ProducerID) bool { return id >= 0 && id < s.p
 // nil.
 func (s *Shard) stranded(t *transaction, id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
 	switch {
-	case !s.inherited(id) || t != nil && (t.preparing() || !s.inherited(t.value.ProducerID)):
+	case !s.inherited(id) || (t != nil && (t.preparing() || !s.inherited(t.value.ProducerID))):
 		return false
 	case t == nil:
 		return true
@@ -32,7 +32,7 @@ func (s *Shard) stranded(t *transaction, id kafka.ProducerID, epoch kafka.Produc
 		return id != t.previous
 	}
 	// An abort by the coordinator raises the epoch. A new producer would have got a new id.
-	return epoch >= t.value.ProducerEpoch || t.state() == CompleteAbort && epoch == t.value.ProducerEpoch-1
+	return epoch >= t.value.ProducerEpoch || (t.state() == CompleteAbort && epoch == t.value.ProducerEpoch-1)
 }
 
 // renewed reports whether the last record has replaced this inherited id.

@@ -134,7 +134,7 @@ func (h *history) compare() {
 			h.t.Fatalf("%s is\n%+v, and in the log\n%+v", id, t.value, other.byID[id].value)
 		}
 		now, before := producer{t.value.ProducerID, t.value.ProducerEpoch}, h.latest[id]
-		if now.epoch < 0 || now.id < before.id || now.id == before.id && now.epoch < before.epoch {
+		if now.epoch < 0 || now.id < before.id || (now.id == before.id && now.epoch < before.epoch) {
 			h.t.Fatalf("%s belonged to %v and belongs to %v now", id, before, now)
 		}
 		h.latest[id] = now

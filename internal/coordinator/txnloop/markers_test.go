@@ -233,7 +233,7 @@ func TestVerifier(t *testing.T) {
 	reply("x")
 	w.take()[0].done(nil, errors.New("disconnected"))
 	for name, want := range map[string]*kerr.Error{"1": nil, "2": nil, "3": nil, "4": nil, "5": kerr.NetworkException} {
-		if err, ok := got[name]; !ok || want == nil && err != nil || want != nil && !errors.Is(err, want) {
+		if err, ok := got[name]; !ok || (want == nil && err != nil) || (want != nil && !errors.Is(err, want)) {
 			t.Errorf("question %s: %v, want %v", name, err, want)
 		}
 	}

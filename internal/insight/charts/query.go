@@ -56,7 +56,7 @@ func (a Access) seesGroup(s *series) bool {
 	if !a.Group(s.name) || slices.ContainsFunc(s.sources, func(topic string) bool { return !a.Topic(topic) }) {
 		return false
 	}
-	return s.sourceBytes <= maxSourceBytes || a.Cluster && a.AllTopics()
+	return s.sourceBytes <= maxSourceBytes || (a.Cluster && a.AllTopics())
 }
 
 // source returns the value of a metric in a slot.

@@ -74,7 +74,7 @@ func (t *evaluation) lastDeparture() string {
 }
 
 func (t *evaluation) explainRebalances() string {
-	if t.RebalanceAge >= settleTime && !t.flaps() || len(t.recent(slowCycles)) == 0 {
+	if (t.RebalanceAge >= settleTime && !t.flaps()) || len(t.recent(slowCycles)) == 0 {
 		if t.AwaitedMember == nil {
 			return fmt.Sprintf("A rebalance has been running for %s; read the members' logs.", text(t.RebalanceAge))
 		}

@@ -67,7 +67,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 		p := &f.Positions[i]
 		cause := t.cause(p)
 		graver := slices.Index(byGravity, cause) - slices.Index(byGravity, g.Cause)
-		if worst == nil || graver > 0 || graver == 0 && p.age() > worst.age() {
+		if worst == nil || graver > 0 || (graver == 0 && p.age() > worst.age()) {
 			worst, g.Cause = p, cause
 		}
 		t.add(&g, p, p.amount(cause, f.uncertain(now, p)), cause, detailed)
@@ -84,7 +84,7 @@ func Judge(now time.Time, f *Facts, detailed bool) Group {
 	if g.Cause == None && (noCommits || f.firstUncommitted() != nil) {
 		g.Cause, worst = Unknown, nil
 	}
-	unsettled := t.flaps() || t.RebalanceAge >= usualPatience || noCommits && t.cyclesWithoutCommit()
+	unsettled := t.flaps() || t.RebalanceAge >= usualPatience || (noCommits && t.cyclesWithoutCommit())
 	if (g.Cause == None || g.Cause == Unknown) && unsettled {
 		g.Cause = Rebalancing
 	}
@@ -144,7 +144,7 @@ func (t *evaluation) cause(p *Position) Cause {
 		return Throttled
 	case p.Log.Transaction != nil && p.Log.Transaction.Age >= trailingAge:
 		return Transaction
-	case reader == nil || p.Log.Released || t.justBegan(reader) || p.Progress.MovedBack && !t.stands(p):
+	case reader == nil || p.Log.Released || t.justBegan(reader) || (p.Progress.MovedBack && !t.stands(p)):
 		return Unknown
 	case t.stands(p) && t.joinedWithin(t.patience, reader): // it isn't to blame for the time before
 		return Unknown
@@ -297,7 +297,7 @@ func (f *Facts) uncertain(now time.Time, p *Position) int64 {
 }
 
 func (f *Facts) hasConsumer(now time.Time, p *Position) bool {
-	return f.reader(now, p) != nil || f.Members > 0 && !p.Unsubscribed
+	return f.reader(now, p) != nil || (f.Members > 0 && !p.Unsubscribed)
 }
 
 // doubtfulRemotely reports whether only tiered storage could tell if records wait.
@@ -322,7 +322,7 @@ func (p *Position) age() time.Duration {
 
 func (p *Position) amount(cause Cause, uncertain int64) Amount {
 	a, l := Amount{Missed: p.Loss.Total, Uncertain: uncertain}, p.Log
-	if l == nil || l.Unexamined && !p.unread() || p.doubtfulRemotely() {
+	if l == nil || (l.Unexamined && !p.unread()) || p.doubtfulRemotely() {
 		a.Partial, a.AtLeast = true, true
 		if uncertain > 0 && l.Expires != nil {
 			a.ExpiresIn = new(seconds(*l.Expires))

@@ -58,7 +58,7 @@ func FuzzLabel(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if twice, err := Label(once, labels, 1<<30); err != nil || len(twice) > len(once) || len(once) > 0 && !bytes.Contains(twice, []byte("User:a")) {
+		if twice, err := Label(once, labels, 1<<30); err != nil || len(twice) > len(once) || (len(once) > 0 && !bytes.Contains(twice, []byte("User:a"))) {
 			t.Errorf("%q became %q, %v", once, twice, err)
 		}
 	})

@@ -155,7 +155,7 @@ func (d *Describer) alterConfig(image *metadata.Image, r *schema.ConfigRecord) {
 	isOwnState := key == nil && strings.HasPrefix(r.Name, "highwater.") && !strings.HasSuffix(d.author.API, "AlterConfigs")
 	was, wasSet := image.ConfigValue(resource, r.Name)
 	is, isSet := *cmp.Or(r.Value, new("")), r.Value != nil
-	if isOwnState || was == is && wasSet == isSet {
+	if isOwnState || (was == is && wasSet == isSet) {
 		return
 	}
 	show := func(value string, set bool) string {

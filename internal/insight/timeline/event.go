@@ -50,7 +50,7 @@ type Origin struct {
 }
 
 func (o Origin) after(p Origin) bool {
-	return o.Epoch > p.Epoch || o.Epoch == p.Epoch && o.Offset > p.Offset
+	return o.Epoch > p.Epoch || (o.Epoch == p.Epoch && o.Offset > p.Offset)
 }
 
 // These stand for a value that is absent, and for one that must not be shown.

@@ -70,14 +70,14 @@ func (b Border) MayBeCompacted(offset kafka.Offset) bool {
 // GapsAreUsual reports whether an offset lies below the border, or is unchecked in a log that is
 // known to be compacted.
 func (b Border) GapsAreUsual(offset kafka.Offset, compacted bool) bool {
-	return offset < b.Offset || compacted && b.Unchecked.Contains(offset)
+	return offset < b.Offset || (compacted && b.Unchecked.Contains(offset))
 }
 
 // Explains reports whether each offset of a gap lies below the border, or was given up.
 func (b Border) Explains(gap Span) bool {
 	gap.First = max(gap.First, b.Offset)
 	s, _ := b.NextGivenUp(gap.First)
-	return gap.Empty() || s.First <= gap.First && gap.End <= s.End
+	return gap.Empty() || (s.First <= gap.First && gap.End <= s.End)
 }
 
 // Allows reports whether a gap is no damage, or may turn out to be none.

@@ -79,7 +79,7 @@ func (m *offsetMap) reset(n int64, slots, limit int) {
 func (m *offsetMap) take() {
 	n := m.sizes[0]
 	m.sizes = m.sizes[1:]
-	if cap(m.slots) < n || cap(m.slots) > 2*n && cap(m.slots) > 2*smallMap {
+	if cap(m.slots) < n || (cap(m.slots) > 2*n && cap(m.slots) > 2*smallMap) {
 		m.slots = make([]mapSlot, n)
 		return
 	}
@@ -142,7 +142,7 @@ func (m *offsetMap) find(h1, h2 uint64) *mapSlot {
 	from, _ := bits.Mul64(h1, uint64(len(m.slots)))
 	for _, part := range [2][]mapSlot{m.slots[from:], m.slots[:from]} {
 		for i := range part {
-			if s := &part[i]; s.next == 0 || s.h1 == h1 && s.h2 == h2 {
+			if s := &part[i]; s.next == 0 || (s.h1 == h1 && s.h2 == h2) {
 				return s
 			}
 		}

@@ -219,7 +219,7 @@ func resetsShare(old, x progress) bool {
 	before, hadSnapshot := old.value.(*schema.ShareSnapshotValue)
 	now, isSnapshot := x.value.(*schema.ShareSnapshotValue)
 	newState := isSnapshot && (!hadSnapshot || before.StateEpoch != now.StateEpoch)
-	return newState || 0 <= x.offset && x.offset < old.offset
+	return newState || (0 <= x.offset && x.offset < old.offset)
 }
 
 // lowest returns the lower of two positions, or the only one.

@@ -144,7 +144,7 @@ func TestPositions(t *testing.T) {
 		}
 		for done := range len(batches) + 1 { // a rewrite may be interrupted after any batch
 			again, edit := cutBatches(t, topic, slices.Concat(after[:done], batches[done:]))
-			if got := wordsOf(t, topic, again); got != want || done == len(batches) && edit.From != kafka.Offset(done) {
+			if got := wordsOf(t, topic, again); got != want || (done == len(batches) && edit.From != kafka.Offset(done)) {
 				t.Errorf("%s: after %d batches, another cut leaves %s, and begins at %d", before, done, got, edit.From)
 			}
 		}

@@ -121,7 +121,7 @@ type sparing struct {
 
 func (s sparing) again(f func() error) {
 	c := s.files
-	for err := f(); errors.Is(err, vfs.ErrNoDescriptors) && (c.shed() || c.wait != nil && c.wait(err)); err = f() {
+	for err := f(); errors.Is(err, vfs.ErrNoDescriptors) && (c.shed() || (c.wait != nil && c.wait(err))); err = f() {
 	}
 }
 

@@ -54,7 +54,7 @@ func (w *writebackTest) starts(want ...string) {
 			return w.err
 		})
 	}
-	if !slices.Equal(got, want) || got != nil && !w.woken {
+	if !slices.Equal(got, want) || (got != nil && !w.woken) {
 		w.t.Errorf("started %q, want %q; woken: %v", got, want, w.woken)
 	}
 	w.woken = false
@@ -146,7 +146,7 @@ func TestWritebackLetsABurstWaitAndThenKeepsUp(t *testing.T) {
 			}
 		}
 		share := float64(written) / float64(w.AppendedBytes())
-		if ms == 3000 && share > 0.01 || ms >= 35_000 && share < 0.99 {
+		if (ms == 3000 && share > 0.01) || (ms >= 35_000 && share < 0.99) {
 			t.Fatalf("after %d ms, %.2f of the bytes are written back", ms, share)
 		}
 	}

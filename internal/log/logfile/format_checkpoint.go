@@ -150,7 +150,7 @@ func DecodeEpochs(b []byte) ([]EpochStart, error) {
 			return err
 		}
 		e := EpochStart{kafka.LeaderEpoch(epoch), start}
-		if n := len(out); epoch < 0 || start < 0 || n > 0 && (e.Epoch <= out[n-1].Epoch || e.Start < out[n-1].Start) {
+		if n := len(out); epoch < 0 || start < 0 || (n > 0 && (e.Epoch <= out[n-1].Epoch || e.Start < out[n-1].Start)) {
 			return fmt.Errorf("out of order")
 		}
 		out = append(out, e)

@@ -162,7 +162,7 @@ func TestMetaOfKafka(t *testing.T) {
 			switch {
 			case bytes.HasSuffix([]byte(name), []byte(MetaFile)):
 				m, err := DecodeMeta(b)
-				if err != nil || m.Version != want.Version || m.NodeID != want.NodeID || want.ClusterID != "" && m.ClusterID != want.ClusterID || m.DirectoryID.IsZero() != (m.Version == 0) {
+				if err != nil || m.Version != want.Version || m.NodeID != want.NodeID || (want.ClusterID != "" && m.ClusterID != want.ClusterID) || m.DirectoryID.IsZero() != (m.Version == 0) {
 					t.Errorf("%s: %+v, %v", name, m, err)
 				}
 				n++

@@ -27,7 +27,7 @@ func FactsOf(b record.Batch, pos int64) (record.Facts, error) {
 	}
 	rec := r.Record()
 	t, err := record.ParseControlKey(rec.Key)
-	if err != nil || t != record.Abort && t != record.Commit {
+	if err != nil || (t != record.Abort && t != record.Commit) {
 		return f, err
 	}
 	m, err := record.ParseMarker(rec.Key, rec.Value)

@@ -169,7 +169,7 @@ func (p *Producer) checkSequence(b *record.Facts, tp kafka.TopicPartition) error
 		return nil
 	}
 	last := p.LastSequence()
-	if p.Epoch == kafka.NoProducerEpoch || int64(b.BaseSequence) == int64(last)+1 || b.BaseSequence == 0 && last == 1<<31-1 {
+	if p.Epoch == kafka.NoProducerEpoch || int64(b.BaseSequence) == int64(last)+1 || (b.BaseSequence == 0 && last == 1<<31-1) {
 		return nil
 	}
 	return kerr.OutOfOrderSequenceNumber.With("Out of order sequence number for producer %d at offset %d in partition %s: %d (incoming seq. number), %d (current end sequence number)",
@@ -214,7 +214,7 @@ func (ps *State) Apply(b *record.Facts) (_ logfile.AbortedEntry, aborted bool) {
 func (ps *State) update(b *record.Facts) (ended Txn, ok bool) {
 	defer func() { ps.End = b.LastOffset + 1 }()
 	emptied := b.Control && b.Marker == record.UnknownControl
-	if b.ProducerID <= kafka.NoProducerID || emptied && b.Count > 0 {
+	if b.ProducerID <= kafka.NoProducerID || (emptied && b.Count > 0) {
 		return Txn{}, false
 	}
 	p := ps.byID[b.ProducerID]

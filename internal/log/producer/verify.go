@@ -96,7 +96,7 @@ func (p *Producer) checkOlder(id kafka.ProducerID, epoch kafka.ProducerEpoch) er
 // transaction hasn't been verified.
 func (vs *Verifications) Check(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, required bool) error {
 	p := ps.byID[b.ProducerID]
-	if origin != record.Client && origin != record.Coordinator || p.inTransaction(b.ProducerEpoch) {
+	if (origin != record.Client && origin != record.Coordinator) || p.inTransaction(b.ProducerEpoch) {
 		return nil
 	}
 	if err := p.checkOlder(b.ProducerID, b.ProducerEpoch); err != nil {

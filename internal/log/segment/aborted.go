@@ -107,7 +107,7 @@ func (s *Segment) CheckTxnIndex() error {
 func (s *Segment) ReplaceAborted(aborted []logfile.AbortedEntry) (differs bool, err error) {
 	name, content := s.Path(logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)
 	old, err := s.owner.FS().ReadFile(name, math.MaxInt32)
-	if err != nil && !logfile.IsNotExist(err) || bytes.Equal(old, content) {
+	if (err != nil && !logfile.IsNotExist(err)) || bytes.Equal(old, content) {
 		return false, logfile.UnlessNotExist(err)
 	}
 	if len(content) > 0 {

@@ -125,7 +125,7 @@ func (s *Segment) CheckEnd() error {
 	next, size := s.End()
 	end, err := s.endLocked(size)
 	var c *logfile.CorruptError
-	if errors.As(err, &c) || err == nil && end != next {
+	if errors.As(err, &c) || (err == nil && end != next) {
 		// Perhaps only the index is wrong. Rebuild it and try again.
 		idx := s.newIndexes()
 		if err := s.rebuildIndexesLocked(idx); err != nil {

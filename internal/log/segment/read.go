@@ -76,7 +76,7 @@ func (s *Segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, l
 	defer scan.Close()
 	for next := s.Base; ; {
 		h, pos, size, ok, err := scan.Next()
-		if from > 0 && pos == from && indexed < math.MaxInt64 && (err != nil || ok && !s.matchesEntry(h, indexed)) {
+		if from > 0 && pos == from && indexed < math.MaxInt64 && (err != nil || (ok && !s.matchesEntry(h, indexed))) {
 			return BatchPlace{}, false, errWrongEntry
 		}
 		if err != nil || !ok {

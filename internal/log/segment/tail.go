@@ -47,7 +47,7 @@ func (s *Segment) LastIndexed() (int64, error) {
 	defer e.file.Forget(ErrClosed) //nolint:errcheck // only read
 	err := e.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	var c *logfile.CorruptError
-	if errors.As(err, &c) || logfile.IsNotExist(err) || err == nil && e.count == 0 {
+	if errors.As(err, &c) || logfile.IsNotExist(err) || (err == nil && e.count == 0) {
 		return 0, nil
 	}
 	if err != nil {
@@ -70,7 +70,7 @@ func (s *Segment) LastIndexed() (int64, error) {
 	defer scan.Close()
 	h, _, _, ok, err := scan.Next()
 	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
-	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.Base+int64(entry.Relative) || h.BaseOffset() <= s.Base) {
+	if errors.As(err, &c) || (err == nil && (!ok || h.BaseOffset() > s.Base+int64(entry.Relative) || h.BaseOffset() <= s.Base)) {
 		return 0, nil // the entry doesn't match a batch, so read from the start
 	}
 	return int64(entry.Position), err
@@ -88,7 +88,7 @@ func (s *Segment) Contiguous() bool {
 	defer scan.Close()
 	for next := s.Base; ; {
 		h, _, _, ok, err := scan.Next()
-		if err != nil || ok && h.BaseOffset() != next {
+		if err != nil || (ok && h.BaseOffset() != next) {
 			return false
 		}
 		if !ok {

@@ -5,7 +5,7 @@ func (s *Segment) KnownTimestamp() (_ int64, known bool) {
 	if t := s.newest.Load(); t > 0 && s.closedAndIntact() {
 		return t, true
 	}
-	if s == s.owner.Active() && !s.checked.Load() || !s.mu.TryLock() {
+	if (s == s.owner.Active() && !s.checked.Load()) || !s.mu.TryLock() {
 		return 0, false
 	}
 	defer s.mu.Unlock()

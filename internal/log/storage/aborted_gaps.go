@@ -76,10 +76,10 @@ func (l *Log) endsInGap(e logfile.AbortedEntry) (bool, error) {
 			return hasRecords, err
 		}
 		own := b.ProducerID() == e.ProducerID
-		if b.LastOffset() >= e.LastOffset || own && b.Control() {
+		if b.LastOffset() >= e.LastOffset || (own && b.Control()) {
 			return false, nil
 		}
-		hasRecords = hasRecords || own && b.Count() > 0
+		hasRecords = hasRecords || (own && b.Count() > 0)
 	}
 }
 

@@ -288,9 +288,9 @@ func (l *Log) maybeRollLocked(bytes int, first, last kafka.Offset, maxTimestamp 
 	if oldest < 0 {
 		age = now.Sub(l.created)
 	}
-	roll := size > int64(c.SegmentBytes)-int64(bytes) || size > 0 && age > c.segmentAge()-l.jitter || full
+	roll := size > int64(c.SegmentBytes)-int64(bytes) || (size > 0 && age > c.segmentAge()-l.jitter) || full
 	if !roll && s.Fits(last) {
-		near := size > int64(c.SegmentBytes)/2 || size > 0 && age > c.segmentAge()/2
+		near := size > int64(c.SegmentBytes)/2 || (size > 0 && age > c.segmentAge()/2)
 		if near && !l.firstRollNear.Load() {
 			l.firstRollNear.Store(true)
 			l.dir.pendingWork.enlist(l)

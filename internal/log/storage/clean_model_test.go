@@ -189,7 +189,7 @@ func (w *cleanWorld) append() error {
 		p = &cleanProducer{epoch: kafka.ProducerEpoch(w.value % 30000)}
 		w.producers[id] = p
 	}
-	if id > 3 && (p.txn > 0 && w.rng.IntN(3) == 0 || p.txn == 0 && w.rng.IntN(30) == 0) {
+	if id > 3 && ((p.txn > 0 && w.rng.IntN(3) == 0) || (p.txn == 0 && w.rng.IntN(30) == 0)) {
 		return w.appendMarker(id, p)
 	}
 	o := record.DefaultBatchOptions(0)
@@ -648,13 +648,13 @@ func (w *cleanWorld) consume(end kafka.Offset) ([]kafka.Offset, error) {
 func (w *cleanWorld) verify(lost bool) error {
 	end := w.log.EndOffset()
 	w.log.SetHighWatermark(end)
-	if !lost && end != w.end || end > w.end && w.before == nil {
+	if (!lost && end != w.end) || (end > w.end && w.before == nil) {
 		return fmt.Errorf("end offset %d, want %d", end, w.end)
 	}
 	if end < w.durable {
 		return fmt.Errorf("end offset %d, but everything below %d was synced", end, w.durable)
 	}
-	if start := w.log.LogStartOffset(); start > max(w.start, 0) || !lost && start != w.start {
+	if start := w.log.LogStartOffset(); start > max(w.start, 0) || (!lost && start != w.start) {
 		return fmt.Errorf("start offset %d, want %d", start, w.start)
 	}
 	if lost && w.before != nil && end > w.lowest {

@@ -89,7 +89,7 @@ func TestCleanGivesWay(t *testing.T) {
 		_, err := clean(t, l, cleanNow, func(int) error {
 			return do(d, l)
 		})
-		if !errors.Is(err, ErrCleaningAborted) && !errors.Is(err, ErrClosed) || l.CleanedTo() != -1 || d.Err() != nil {
+		if (!errors.Is(err, ErrCleaningAborted) && !errors.Is(err, ErrClosed)) || l.CleanedTo() != -1 || d.Err() != nil {
 			t.Errorf("%s: %v; cleaned to %d, %v", what, err, l.CleanedTo(), d.Err())
 		}
 		if end >= 0 && l.EndOffset() != end {
@@ -97,7 +97,7 @@ func TestCleanGivesWay(t *testing.T) {
 		}
 		for name := range contents(t, fsys, l.Path()) {
 			// After a close, the .cleaned files are removed by the next open.
-			if strings.HasSuffix(name, logfile.CleanedSuffix) && what != "close" || strings.HasSuffix(name, logfile.SwapSuffix) {
+			if (strings.HasSuffix(name, logfile.CleanedSuffix) && what != "close") || strings.HasSuffix(name, logfile.SwapSuffix) {
 				t.Errorf("%s: left behind %s", what, name)
 			}
 		}
@@ -372,7 +372,7 @@ func TestCleanLegacyTail(t *testing.T) {
 	appendClean(t, l, legacyMessage(1, 2, "", "no key"), record.Replica)
 	appendClean(t, l, legacyMessage(1, 3, "b", "1"), record.Replica)
 	r, err := l.CleanRange(cleanNow)
-	if err != nil || r.FirstUncleanable != 2 && r.FirstUncleanable != 3 {
+	if err != nil || (r.FirstUncleanable != 2 && r.FirstUncleanable != 3) {
 		t.Fatalf("%+v %v", r, err)
 	}
 	for range 3 {

@@ -141,7 +141,7 @@ func (c CutFiles) Rest() (path string, _ error) {
 		if !c.Includes(name) || last < first {
 			return
 		}
-		if path == "" || first < nearest || first == nearest && last >= farthest {
+		if path == "" || first < nearest || (first == nearest && last >= farthest) {
 			path, nearest, farthest = name, first, last
 		}
 	})

@@ -73,7 +73,7 @@ func directoryRows() map[string]deletion {
 				if err != nil || l.EndOffset() == 0 {
 					t.Fatalf("the next start: %v", err)
 				}
-				if left, _ := exists(fsys, "d/"+disk.ProbeFile); done && left || d.Space().Probe() != nil {
+				if left, _ := exists(fsys, "d/"+disk.ProbeFile); (done && left) || d.Space().Probe() != nil {
 					t.Error("the file is left, or hinders the next probe")
 				}
 			},
@@ -194,7 +194,7 @@ func directoryRows() map[string]deletion {
 				for name, offsets := range map[string][2]kafka.Offset{logfile.RecoveryPointsFile: {12, 30}, logfile.StartOffsetsFile: {5, 9}, logfile.HighWatermarksFile: {30, 29}, logfile.CleanerOffsetsFile: {6, 10}} {
 					b, err := fsys.ReadFile("d/"+name, 1000)
 					old, replaced := fmt.Sprintf("0\n1\nf 0 %d\n", offsets[0]), fmt.Sprintf("0\n1\nf 0 %d\n", offsets[1])
-					if err != nil || string(b) != replaced && (done || string(b) != old) {
+					if err != nil || (string(b) != replaced && (done || string(b) != old)) {
 						t.Errorf("%s has %q: %v", name, b, err)
 					}
 				}
@@ -261,7 +261,7 @@ func runningRows() map[string]deletion {
 			}),
 			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
-				if from := l.LogStartOffset(); from > 17 || done && from == 0 || !slices.Equal(got, span(from, 30)) {
+				if from := l.LogStartOffset(); from > 17 || (done && from == 0) || !slices.Equal(got, span(from, 30)) {
 					t.Errorf("the log begins at %d and has %v", from, got)
 				}
 			},
@@ -307,7 +307,7 @@ func runningRows() map[string]deletion {
 						t.Errorf("offset %d is gone: %v", o, got)
 					}
 				}
-				if l.EndOffset() != 30 || done && len(got) > 15 {
+				if l.EndOffset() != 30 || (done && len(got) > 15) {
 					t.Errorf("the log ends at %d and has %v", l.EndOffset(), got)
 				}
 			},
@@ -332,7 +332,7 @@ func runningRows() map[string]deletion {
 			}),
 			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
-				if end := l.EndOffset(); end < 20 || end > 30 || !slices.Equal(got, span(0, end)) || done && end != 20 {
+				if end := l.EndOffset(); end < 20 || end > 30 || !slices.Equal(got, span(0, end)) || (done && end != 20) {
 					t.Errorf("the log ends at %d and has %v", end, got)
 				}
 				if saved := savedTail(t, fsys, l); (saved != nil || l.EndOffset() < 30) && !slices.Equal(saved, span(20, 30)) {
@@ -513,7 +513,7 @@ func startRows() map[string]deletion {
 			check: func(t *testing.T, fsys *memfs.FS, _ bool) {
 				has(c, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
-					if name != logfile.SegmentListFile && name != logfile.BorderFile && strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
+					if (name != logfile.SegmentListFile && name != logfile.BorderFile && strings.HasSuffix(name, logfile.DeletedSuffix)) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
 						t.Errorf("%s is still there", name)
 					}
 				}
@@ -628,7 +628,7 @@ func startRows() map[string]deletion {
 			},
 			check: func(t *testing.T, fsys *memfs.FS, done bool) {
 				l, got := restarted(t, fsys, c)
-				if id := l.TopicID(); len(got) != 30 || id != (kafka.TopicID{1}) && (done || !id.IsZero()) {
+				if id := l.TopicID(); len(got) != 30 || (id != (kafka.TopicID{1}) && (done || !id.IsZero())) {
 					t.Errorf("topic id %v, records %v", id, got)
 				}
 			},

@@ -155,7 +155,7 @@ func TestSomeDerivedFilesAreLost(t *testing.T) {
 			err := w.after(t, func(name string, b []byte) []byte {
 				n++
 				i := slices.IndexFunc(derivedFiles, func(k derivedFile) bool { return strings.HasSuffix(name, k.suffix) })
-				if i < 0 || round < count && n != round+1 || round >= count && w.rng.IntN(2) == 0 {
+				if i < 0 || (round < count && n != round+1) || (round >= count && w.rng.IntN(2) == 0) {
 					return b
 				}
 				loss := losses[w.rng.IntN(len(losses))]

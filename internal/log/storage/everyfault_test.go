@@ -49,7 +49,7 @@ func TestEveryCallFails(t *testing.T) {
 					return nil
 				}
 				seen++
-				if seen == n || c.always && seen > n {
+				if seen == n || (c.always && seen > n) {
 					if hit == "" {
 						hit = op.Kind.String() + " " + op.Name
 					}
@@ -78,7 +78,7 @@ func TestEveryCallFails(t *testing.T) {
 			// The check before a truncation takes a sector that it can't read for damage.
 			_, damaged := errors.AsType[*logfile.CorruptError](err)
 			unreadable := c.err == syscall.EIO && strings.HasPrefix(hit, "read ") && damaged && errors.Is(err, kerr.KafkaStorageError)
-			if err != nil && !refused && (!errors.Is(err, c.err) && !unreadable || !strings.Contains(err.Error(), "data/d")) {
+			if err != nil && !refused && ((!errors.Is(err, c.err) && !unreadable) || !strings.Contains(err.Error(), "data/d")) {
 				t.Errorf("%v at %s: the error doesn't name what failed: %v", c.err, hit, err)
 			}
 			w.fsys.SetFault(nil)

@@ -107,7 +107,7 @@ func (v *view) unsynced(recovery kafka.Offset) []*segment.Segment {
 		if i < len(v.segments)-1 {
 			end = v.segments[i+1].Base
 		}
-		if end > recovery && s.Size() > 0 || s.IndexUnsynced.Load() {
+		if (end > recovery && s.Size() > 0) || s.IndexUnsynced.Load() {
 			out = append(out, s)
 		}
 	}

@@ -16,7 +16,7 @@ func TestScrubFormat(t *testing.T) {
 	text, _, _ = strings.Cut(text, "```")
 	for n := 2; n <= len(text); n++ {
 		s, err := decodeScrub([]byte(text[:n]))
-		if whole := text[n-1] == '\n'; (err == nil) != whole || whole && string(encodeScrub(s)) != text[:n] {
+		if whole := text[n-1] == '\n'; (err == nil) != whole || (whole && string(encodeScrub(s)) != text[:n]) {
 			t.Errorf("%q: got %+v, %v", text[:n], s, err)
 		}
 	}

@@ -522,7 +522,7 @@ func checkAfter(t *testing.T, m *memfs.FS, want map[string]string, logs map[stri
 		dir, base := path.Split(file)
 		p := path.Base(path.Clean(dir))
 		l := logs[p]
-		if _, _, ok := logfile.ParseSegmentName(base); !ok || l == nil || strings.HasPrefix(p, "__") && l.EndOffset() != kafkaEnd(want, dir) {
+		if _, _, ok := logfile.ParseSegmentName(base); !ok || l == nil || (strings.HasPrefix(p, "__") && l.EndOffset() != kafkaEnd(want, dir)) {
 			continue
 		}
 		if _, err := m.Stat(file); err != nil {

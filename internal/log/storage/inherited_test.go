@@ -67,7 +67,7 @@ func TestWriteAgainKeepsPages(t *testing.T) {
 	w := afterFailedSync(t, 1, 30, 20)
 	first := w.log.view.Load().segments[0].File.Path()
 	w.fsys.SetFault(func(op memfs.Op) error {
-		if op.Kind == memfs.OpSync || op.Kind == memfs.OpWrite && op.Name == first {
+		if op.Kind == memfs.OpSync || (op.Kind == memfs.OpWrite && op.Name == first) {
 			t.Errorf("%v of %s", op.Kind, op.Name)
 		}
 		return nil

@@ -34,7 +34,7 @@ func TestLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		d = open()
-		if clean, epoch := d.Clean(); clean != wantClean || clean && epoch != want {
+		if clean, epoch := d.Clean(); clean != wantClean || (clean && epoch != want) {
 			t.Errorf("clean %v with broker epoch %d, want %v with %d", clean, epoch, wantClean, want)
 		}
 		if err := d.Abandon(); err != nil {

@@ -120,7 +120,7 @@ func (l *opening) sortFile(files *listing, name string) {
 }
 
 func hasUselessSuffix(name string) bool {
-	return strings.HasSuffix(name, logfile.DeletedSuffix) && !IsLocalStartMark(name) || strings.HasSuffix(name, ".tmp")
+	return (strings.HasSuffix(name, logfile.DeletedSuffix) && !IsLocalStartMark(name)) || strings.HasSuffix(name, ".tmp")
 }
 
 // splitSwaps says which .swap files are complete. The split of a segment writes several. If one of

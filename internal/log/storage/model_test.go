@@ -312,7 +312,7 @@ func (w *world) verify(lost bool) error {
 	if end < w.durable {
 		return fmt.Errorf("end offset %d, but everything below %d was synced", end, w.durable)
 	}
-	if start := w.log.LogStartOffset(); start > max(w.start, 0) || !lost && start != w.start {
+	if start := w.log.LogStartOffset(); start > max(w.start, 0) || (!lost && start != w.start) {
 		return fmt.Errorf("start offset %d, want %d", start, w.start)
 	}
 	err := w.compare(w.batches, end)

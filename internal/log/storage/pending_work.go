@@ -38,7 +38,7 @@ func (c *PendingWork) enlist(l *Log) {
 }
 
 func (l *Log) hasPendingWork() bool {
-	return l.removals.next.Load() != nil || l.needsPrepareRoll() || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
+	return l.removals.next.Load() != nil || l.needsPrepareRoll() || l.view.Load().sealedUnsynced() || (l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load())
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
@@ -69,7 +69,7 @@ func (c *PendingWork) due(want func(*Log) bool) (out []*Log) {
 	defer c.mu.Unlock()
 	c.logs = slices.DeleteFunc(c.logs, func(l *Log) bool {
 		l.enlisted.Store(false) // first, so that a concurrent change can't be missed
-		if d.logs[l.partition] != l && d.futures[l.partition] != l || !l.hasPendingWork() {
+		if (d.logs[l.partition] != l && d.futures[l.partition] != l) || !l.hasPendingWork() {
 			return true
 		}
 		if want(l) {

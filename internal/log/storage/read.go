@@ -170,7 +170,7 @@ func (l *Log) StableRevision() uint64 {
 }
 
 func (l *Log) read(by disk.Reader, v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
-	if offset < l.LocalStartOffset() || offset < v.segments[0].Base && l.Tier().On() {
+	if offset < l.LocalStartOffset() || (offset < v.segments[0].Base && l.Tier().On()) {
 		return l.readBelowLocalStart(offset)
 	}
 	if next := v.active().Next(); offset > next {
@@ -188,7 +188,7 @@ func (l *Log) read(by disk.Reader, v *view, offset kafka.Offset, maxBytes int, m
 		if seg.Base >= end {
 			break
 		}
-		if size == 0 && (seg.Damages() == nil || seg.Absent() && skipMissing) {
+		if size == 0 && (seg.Damages() == nil || (seg.Absent() && skipMissing)) {
 			continue
 		}
 		f, err := seg.File.Use()

@@ -246,7 +246,7 @@ func TestResume(t *testing.T) {
 					edit(t, fsys, file, c.damage)
 				}
 				d, l, r := reopen(t, fsys, DefaultConfig())
-				if got := d.RecoveredBytes(); got > c.most || got < 36_000 || c.most == all && got < l.view.Load().active().Size() {
+				if got := d.RecoveredBytes(); got > c.most || got < 36_000 || (c.most == all && got < l.view.Load().active().Size()) {
 					t.Errorf("recovery read %d of %d bytes", got, l.Size())
 				}
 				for offset := range base + 250 {

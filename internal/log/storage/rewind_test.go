@@ -120,7 +120,7 @@ func (r *rewindLog) truncate(n int) (reads int) {
 	for _, want := range r.want.Sorted() {
 		id := want.ID
 		p := got.Get(id)
-		if removed[id] > 0 && len(p.Batches()) < min(len(want.Batches()), producer.MaxDuplicates-removed[id]) || len(p.Batches()) > len(want.Batches()) || !slices.EqualFunc(p.Batches(), want.Batches()[len(want.Batches())-len(p.Batches()):], same) {
+		if (removed[id] > 0 && len(p.Batches()) < min(len(want.Batches()), producer.MaxDuplicates-removed[id])) || len(p.Batches()) > len(want.Batches()) || !slices.EqualFunc(p.Batches(), want.Batches()[len(want.Batches())-len(p.Batches()):], same) {
 			r.t.Fatalf("truncated to %d: producer %d has the batches %v, want %v", end, id, p.Batches(), want.Batches())
 		}
 	}

@@ -100,7 +100,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.scanned = s
 	v := l.Health().newScanner(s)
 	v.crashed = l.mayHaveTear(s)
-	v.sizeUnknown = !v.sealed || l.hasList && v.end > l.list.synced
+	v.sizeUnknown = !v.sealed || (l.hasList && v.end > l.list.synced)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
@@ -313,7 +313,7 @@ func (v *scanner) checkOverlap(b *segment.IntactBatch) (fault string) {
 // checkGap looks for evidence that the gap before a batch comes from a wrong offset.
 func (v *scanner) checkGap(b *segment.IntactBatch) (fault string) {
 	usual := v.border.GapsAreUsual(v.next, v.compacted)
-	if b.First <= v.next || b.Legacy || usual && v.sealed {
+	if b.First <= v.next || b.Legacy || (usual && v.sealed) {
 		return ""
 	}
 	// No cleaner works on the active segment, but it may have copied a gap.
@@ -427,7 +427,7 @@ func (v *scanner) damaged(from, to int64, reason string) {
 // damageHadOffsets reports whether all damaged bytes of a compacted segment were batches. If their
 // neighbors leave them no offset, one of those has moved, and a repair must not just drop them.
 func (v *scanner) damageHadOffsets() bool {
-	return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed || v.listed.Size == v.size && !v.listed.Adopted)
+	return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed || (v.listed.Size == v.size && !v.listed.Adopted))
 }
 
 // rejectLast counts the last batch as damaged, because it has damage on one side and a gap on the

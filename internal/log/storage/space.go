@@ -70,7 +70,7 @@ func (l *Log) AppendMarkers(v *record.Validated, now time.Time) (Appended, error
 // admitLocked returns an error if the directory has no free space for an append.
 func (l *Log) admitLocked(v *record.Validated, a LeaderAppend) error {
 	d := l.dir
-	if full := d.space.Spend(len(v.Bytes)); !full && (!l.future || d.space.CanSpare(len(v.Bytes))) || l.vital(v, a) {
+	if full := d.space.Spend(len(v.Bytes)); (!full && (!l.future || d.space.CanSpare(len(v.Bytes)))) || l.vital(v, a) {
 		return nil
 	}
 	if b := &v.Batches[0]; a.Origin == record.Client && b.ProducerID > kafka.NoProducerID && l.producers.Duplicate(b) != nil {

@@ -240,7 +240,7 @@ func TestEveryCallLacksSpace(t *testing.T) {
 			err = w.step()
 			w.dir.Space().Check()
 		}
-		if err != nil && !errors.Is(err, ErrFull) || w.dir.Err() != nil {
+		if (err != nil && !errors.Is(err, ErrFull)) || w.dir.Err() != nil {
 			t.Fatalf("call %d: %v; directory: %v", n, err, w.dir.Err())
 		}
 		w.fsys = w.fsys.Crash(rand.New(rand.NewPCG(uint64(n), 0)))
@@ -284,7 +284,7 @@ func TestTornTailWithoutSpace(t *testing.T) {
 		s.leave(free)
 		s.open()
 		l, _, err := s.dir.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0))
-		if (err == nil) != opens || opens && !l.MayHaveSavedRecords() || s.dir.Err() != nil {
+		if (err == nil) != opens || (opens && !l.MayHaveSavedRecords()) || s.dir.Err() != nil {
 			t.Errorf("batches of %d bytes, %d free: %v; directory: %v", size, free, err, s.dir.Err())
 		}
 	}
@@ -357,7 +357,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 	}{{testReserve + 18_000, false, false}, {testReserve/2 + 18_000, false, true}, {testReserve - 1, true, true}} {
 		s.leave(c.free)
 		_, err := clean(t, s.log, time.UnixMilli(2000), nil)
-		if r := s.dir.Space().Usage(); (err == nil) != c.cleans || err != nil && !vfs.NoSpace(err) || r.Full != c.full || r.Held != testReserve/2 || s.dir.Err() != nil {
+		if r := s.dir.Space().Usage(); (err == nil) != c.cleans || (err != nil && !vfs.NoSpace(err)) || r.Full != c.full || r.Held != testReserve/2 || s.dir.Err() != nil {
 			t.Errorf("clean with %d free bytes: %v; %+v", c.free, err, r)
 		}
 	}

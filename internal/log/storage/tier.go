@@ -64,7 +64,7 @@ var ErrRemote = errors.New("the offset is only in remote storage")
 // On reports whether the log is tiered. Whatever the metadata says, it is for as long as it has
 // records that are only remote.
 func (t Tier) On() bool {
-	return t.log.config.Load().Tier.Mode == TierOn || t.log.view.Load() != nil && t.HasRemoteOnly()
+	return t.log.config.Load().Tier.Mode == TierOn || (t.log.view.Load() != nil && t.HasRemoteOnly())
 }
 
 // HasRemoteOnly reports whether the log starts with records that aren't on this disk.

@@ -44,7 +44,7 @@ func TestPrependFailsAnywhere(t *testing.T) {
 		l, _, err = newDir(t, disk).Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, now)
 		must(t, err)
 		local := l.LocalStartOffset()
-		if l.LogStartOffset() != 0 || l.EndOffset() != end || l.Damage() != nil || local != from && (done || local != first) {
+		if l.LogStartOffset() != 0 || l.EndOffset() != end || l.Damage() != nil || (local != from && (done || local != first)) {
 			t.Fatalf("after %d calls, the log has %d to %d, locally from %d, and the damage %v", calls, l.LogStartOffset(), l.EndOffset(), local, l.Damage())
 		}
 		if lacks, err := l.Tier().LacksProducers(); lacks || err != nil {

@@ -50,7 +50,7 @@ func TestTornSyncedTail(t *testing.T) {
 			d, l, err := startLogs(fsys, c)
 			must(t, err)
 			h, truncated := l.Health(), wantEnd < 40
-			if l.EndOffset() != wantEnd || l.Incomplete() != truncated || h.LacksSyncedEnd() != wantSynced || truncated && h.MissingEnd() != 40 {
+			if l.EndOffset() != wantEnd || l.Incomplete() != truncated || h.LacksSyncedEnd() != wantSynced || (truncated && h.MissingEnd() != 40) {
 				t.Errorf("%s: the log ends at %d, and misses the end %d; synced: %v", what, l.EndOffset(), h.MissingEnd(), h.LacksSyncedEnd())
 			}
 			if aside := namesWith(t, fsys, logfile.AsideSuffix); (len(aside) == 1) != truncated {

@@ -37,7 +37,7 @@ func TestDiscard(t *testing.T) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			whole, empty := l.EndOffset() == end && l.CleanedTo() == end && !done, l.EndOffset() == start && l.Size() == 0
-			if !whole && !empty || l.LogStartOffset() != start || l.Damage() != nil {
+			if (!whole && !empty) || l.LogStartOffset() != start || l.Damage() != nil {
 				t.Errorf("step %d: offsets %d to %d, cleaned to %d, damage %v", step, l.LogStartOffset(), l.EndOffset(), l.CleanedTo(), l.Damage())
 			}
 		}

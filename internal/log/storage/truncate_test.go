@@ -152,7 +152,7 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 			_, l := checkpointedLog(t, fsys)
 			prepare(l)
 			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
-			if end := l.EndOffset(); end > 20 && end != 50 || l.CleanedTo() > end {
+			if end := l.EndOffset(); (end > 20 && end != 50) || l.CleanedTo() > end {
 				t.Errorf("killed after %d operations, the log ends at %d and is cleaned to %d", n, end, l.CleanedTo())
 			}
 			if start, hw := l.LogStartOffset(), l.HighWatermark(); start < 40 && hw > start {
@@ -355,7 +355,7 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 			must(t, err, l.Flush(50), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks())
 			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(offset, time.UnixMilli(1000)) })
 			first, end := l.LogStartOffset(), l.EndOffset()
-			if first < end && first != start || first == end && (end > offset || end < wantEnd) || done && end != wantEnd {
+			if (first < end && first != start) || (first == end && (end > offset || end < wantEnd)) || (done && end != wantEnd) {
 				t.Fatalf("start %d, truncated to %d, killed after %d operations: offsets %d to %d", start, offset, n, first, end)
 			}
 			must(t, l.dir.Abandon())

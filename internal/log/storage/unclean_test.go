@@ -182,7 +182,7 @@ func TestUncleanStartRepairs(t *testing.T) {
 							bases = append(bases, base)
 						}
 					}
-					if len(bases) == 0 || suffix == logfile.SnapshotSuffix && name == "emptied by retention" {
+					if len(bases) == 0 || (suffix == logfile.SnapshotSuffix && name == "emptied by retention") {
 						return // there is no such file, or nothing else is left of its segment
 					}
 					file := "d/f-0/" + slices.Max(bases) + suffix

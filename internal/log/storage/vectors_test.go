@@ -172,7 +172,7 @@ func TestAppendVectors(t *testing.T) {
 					t.Fatalf("step %d: %v", i, err)
 				}
 				got := fmt.Sprint(a.FirstOffset, a.LastOffset, a.MaxTimestamp, a.LogAppendTime)
-				if want := fmt.Sprint(s.Result.FirstOffset, s.Result.LastOffset, s.Result.MaxTimestamp, s.Result.LogAppendTime); got != want && !a.Duplicate || a.Duplicate && (a.FirstOffset != s.Result.FirstOffset || a.LastOffset != s.Result.LastOffset || a.LogAppendTime != s.Result.LogAppendTime) {
+				if want := fmt.Sprint(s.Result.FirstOffset, s.Result.LastOffset, s.Result.MaxTimestamp, s.Result.LogAppendTime); (got != want && !a.Duplicate) || (a.Duplicate && (a.FirstOffset != s.Result.FirstOffset || a.LastOffset != s.Result.LastOffset || a.LogAppendTime != s.Result.LogAppendTime)) {
 					t.Errorf("step %d: offsets, timestamps %s, want %s", i, got, want)
 				}
 			}
@@ -266,7 +266,7 @@ func reopenVector(t *testing.T, fsys *memfs.FS, d *Dir, f *finalState) {
 			}
 		}
 		d := newDir(t, fsys)
-		if was, epoch := d.Clean(); was != clean || clean && epoch != 7 {
+		if was, epoch := d.Clean(); was != clean || (clean && epoch != 7) {
 			t.Fatalf("clean %v, broker epoch %d", was, epoch)
 		}
 		dirs, err := d.Partitions()

@@ -73,7 +73,7 @@ func (v *verifying) begin(epoch kafka.ProducerEpoch, sequence int32, raises bool
 
 func (v *verifying) want(what string, err error, want *kerr.Error) {
 	v.t.Helper()
-	if want == nil && err != nil || want != nil && kerr.Code(err) != want.Code {
+	if (want == nil && err != nil) || (want != nil && kerr.Code(err) != want.Code) {
 		v.t.Errorf("%s: %v, want %v", what, err, want)
 	}
 }

@@ -95,7 +95,7 @@ func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
 	var keys []kafka.TopicPartition
 	for _, q := range x.Partitions {
 		lagging := slices.DeleteFunc(x.OutOfSync(q), func(id kafka.BrokerID) bool { b, _ := x.Broker(id); return !b.Live })
-		if slices.Contains(lagging, id) || q.Leader == id && (len(lagging) > 0 || r.lacks(KeyOf(q.ID))) {
+		if slices.Contains(lagging, id) || (q.Leader == id && (len(lagging) > 0 || r.lacks(KeyOf(q.ID)))) {
 			keys = append(keys, KeyOf(q.ID))
 		}
 	}

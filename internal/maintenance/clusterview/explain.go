@@ -239,8 +239,8 @@ func (x *Diagnosis) unreachable(leaders []kafka.BrokerID) string {
 func (x *Diagnosis) oneLink(id kafka.BrokerID, leaders []kafka.BrokerID) string {
 	followsOthers, othersFollow := false, false
 	for _, p := range x.Partitions {
-		followsOthers = followsOthers || p.Leader != id && p.Leader != leaders[0] && slices.Contains(x.InSync(p), id)
-		othersFollow = othersFollow || p.Leader == leaders[0] && len(p.ISR) > 1 && !slices.Contains(p.ISR, id)
+		followsOthers = followsOthers || (p.Leader != id && p.Leader != leaders[0] && slices.Contains(x.InSync(p), id))
+		othersFollow = othersFollow || (p.Leader == leaders[0] && len(p.ISR) > 1 && !slices.Contains(p.ISR, id))
 	}
 	if len(leaders) > 1 || !followsOthers || !othersFollow {
 		return ""

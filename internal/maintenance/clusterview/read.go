@@ -72,7 +72,7 @@ func (s Reader) AwaitComplete(aboutVoters bool, waiting func(reason error)) (v *
 // unchanged.
 func NeedsACL(operation string, err error) error {
 	j, ok := errors.AsType[*client.JavaError](err)
-	if !ok || j.Code != kerr.ClusterAuthorizationFailed.Code && j.Code != kerr.TopicAuthorizationFailed.Code {
+	if !ok || (j.Code != kerr.ClusterAuthorizationFailed.Code && j.Code != kerr.TopicAuthorizationFailed.Code) {
 		return err
 	}
 	resource := "the cluster"
@@ -102,7 +102,7 @@ func (s Reader) ReadQuorum(v *View, proven bool) error {
 		v.Reach = proof.Reach()
 		decided := proof.Decided() && (!proof.NeverCaughtUp() || waited >= safety.VoterLag)
 		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
-		return v.HasMajority() && (decided || !proven) || waited > 2*safety.VoterLag, nil
+		return (v.HasMajority() && (decided || !proven)) || waited > 2*safety.VoterLag, nil
 	})
 }
 

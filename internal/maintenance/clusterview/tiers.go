@@ -92,7 +92,7 @@ func (v *View) behind(p safety.Partition, t *Tier) bool {
 		n, _ := strconv.ParseInt(configs[key], 10, 64) // an older Kafka has no lags, which is like 0
 		return n
 	}
-	if configs["remote.log.copy.disable"] == "true" || number("remote.copy.lag.ms") != 0 && number("remote.copy.lag.bytes") != 0 {
+	if configs["remote.log.copy.disable"] == "true" || (number("remote.copy.lag.ms") != 0 && number("remote.copy.lag.bytes") != 0) {
 		return false
 	}
 	backlog, known := v.Reports[p.Leader].backlogs[KeyOf(p.ID)]

@@ -135,11 +135,11 @@ func (v *View) merge() {
 				p := &t.Partitions[i]
 				k := kafka.TopicPartition{Topic: text(t.Topic), Partition: p.Partition}
 				other := cmp.Or(newest[k], p)
-				if move, ok := v.Ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || ok && !slices.Equal(p.Replicas, move.Replicas) {
+				if move, ok := v.Ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || (ok && !slices.Equal(p.Replicas, move.Replicas)) {
 					v.Incomplete = fmt.Errorf("the nodes disagree about the replicas of %s", k)
 				}
 				v.Changing = v.Changing || p.LeaderEpoch != other.LeaderEpoch || !slices.Equal(p.ISR, other.ISR)
-				if p == other || p.LeaderEpoch > other.LeaderEpoch || p.LeaderEpoch == other.LeaderEpoch && p.Leader == id {
+				if p == other || p.LeaderEpoch > other.LeaderEpoch || (p.LeaderEpoch == other.LeaderEpoch && p.Leader == id) {
 					newest[k] = p
 				}
 				mentions++

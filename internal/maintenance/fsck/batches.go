@@ -85,7 +85,7 @@ func (p *partition) countLost(i int) {
 	w.gone += p.scan.size
 	for {
 		b, _, frame, _, err := p.scan.next()
-		if err != nil || frame != frameWhole && frame != frameLarge && frame != frameTorn {
+		if err != nil || (frame != frameWhole && frame != frameLarge && frame != frameTorn) {
 			break
 		}
 		w.lost += countRecords(b)
@@ -571,7 +571,7 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	}
 	was := w.contiguous
 	w.contiguous = false
-	if first <= p.border || p.policy == policyCompacted || p.policy == policyUnknown && !between || p.policy != policyNotCompacted && !was {
+	if first <= p.border || p.policy == policyCompacted || (p.policy == policyUnknown && !between) || (p.policy != policyNotCompacted && !was) {
 		return
 	}
 	severity := Warning

@@ -159,7 +159,7 @@ func (c *Check) metadata() {
 			if !p.meta {
 				continue
 			}
-			if found != nil || c.Complete && c.MetadataDir != "" && d.path != c.MetadataDir {
+			if found != nil || (c.Complete && c.MetadataDir != "" && d.path != c.MetadataDir) {
 				p.findings.add(Error, p.path, "metadata-place", "does not start.", "a metadata log outside of the metadata directory").
 					WayOut = "move it elsewhere, or set metadata.log.dir to this directory."
 				p.run()
@@ -193,7 +193,7 @@ func (c *Check) lost(how string) {
 	for _, d := range c.dirs {
 		synced := d.offset(logfile.RecoveryPointsFile, kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 		begun := c.Complete && d.path == c.MetadataDir && d.meta.Version == 1 && c.hasPartitions()
-		if d.only != "" || synced <= 0 && !begun {
+		if d.only != "" || (synced <= 0 && !begun) {
 			continue
 		}
 		text := "it " + how + ", but there are partitions"

@@ -619,7 +619,7 @@ func TestBitFlips(t *testing.T) {
 			}
 			r := runCheck(t, m, paths...)
 			// In a compacted log, the transactions in the index may have been removed.
-			must := isCovered(kind, data, at) || kind == ".txnindex" && !strings.Contains(file, "compacted")
+			must := isCovered(kind, data, at) || (kind == ".txnindex" && !strings.Contains(file, "compacted"))
 			if must {
 				covered[kind]++
 			}
@@ -713,7 +713,7 @@ func TestAgreesWithRecovery(t *testing.T) {
 			if l.EndOffset() <= p.EndOffset || recovery.DroppedSegments > 0 {
 				t.Errorf("round %d: %s: zeros behind a segment: recovery ends at %d, %v", round, file, l.EndOffset(), recovery.Notes)
 			}
-		} else if l.EndOffset() != p.EndOffset || recovery.TruncatedBytes != p.TruncatedBytes && recovery.DroppedSegments == 0 {
+		} else if l.EndOffset() != p.EndOffset || (recovery.TruncatedBytes != p.TruncatedBytes && recovery.DroppedSegments == 0) {
 			t.Errorf("round %d: %s: the forecast ends at %d (%d bytes cut), recovery at %d (%d bytes cut, %v)", round, file, p.EndOffset, p.TruncatedBytes, l.EndOffset(), recovery.TruncatedBytes, recovery.Notes)
 		}
 		if p.TruncatedBytes > 0 {

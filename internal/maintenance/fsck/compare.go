@@ -171,7 +171,7 @@ func (e *segmentWalk) compareAborted() {
 		switch {
 		case known[a.LastOffset]:
 			continue
-		case sane && (!w.contiguous || !w.complete || marked && a.FirstOffset < p.segments[0].base):
+		case sane && (!w.contiguous || !w.complete || (marked && a.FirstOffset < p.segments[0].base)):
 			continue
 		}
 		f := p.findings.add(Warning, name, "txn-index", "does not detect this. Consumers with read_committed may miss records of that producer.", "the index contains an aborted transaction of producer %d with offsets %d to %d, but the log does not", a.ProducerID, a.FirstOffset, a.LastOffset).at(-1, a.LastOffset)

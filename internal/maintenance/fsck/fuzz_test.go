@@ -71,7 +71,7 @@ func FuzzCheck(f *testing.F) {
 		}
 		r := runCheck(t, m, dir+"/t-0")
 		p := r.partition("t-0")
-		if p.EndOffset < p.StartOffset || p.TruncatedTo > p.EndOffset && p.TruncatedTo >= 0 {
+		if p.EndOffset < p.StartOffset || (p.TruncatedTo > p.EndOffset && p.TruncatedTo >= 0) {
 			t.Errorf("from %d to %d, truncated to %d", p.StartOffset, p.EndOffset, p.TruncatedTo)
 		}
 		for _, x := range r.Findings {

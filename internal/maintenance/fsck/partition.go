@@ -362,7 +362,7 @@ func (p *partition) endOf(name string, base kafka.Offset) (kafka.Offset, error) 
 	}
 	for next := base; ; {
 		b, _, frame, _, err := p.scan.next()
-		if err != nil || frame != frameWhole && frame != frameLarge || !headerFits(b) {
+		if err != nil || (frame != frameWhole && frame != frameLarge) || !headerFits(b) {
 			return next, err
 		}
 		next = b.NextOffset()

@@ -133,7 +133,7 @@ func (h *rehearsal) refused() error {
 		}
 	}
 	for _, f := range all {
-		if f.Severity == Error && (slices.Contains(refusals, f.Check) || f.Check == "metadata-lost" && h.c.metadataLost) {
+		if f.Severity == Error && (slices.Contains(refusals, f.Check) || (f.Check == "metadata-lost" && h.c.metadataLost)) {
 			return fmt.Errorf("%s: %s", f.File, f.Text)
 		}
 	}
@@ -266,7 +266,7 @@ func (h *rehearsal) partitions() error {
 			h.out.OfflineDirs = append(h.out.OfflineDirs, d.Path())
 		}
 	}
-	if h.image == nil || h.c.NodeID == kafka.NoBroker || h.image.Broker(h.c.NodeID) == nil && !h.c.alone() {
+	if h.image == nil || h.c.NodeID == kafka.NoBroker || (h.image.Broker(h.c.NodeID) == nil && !h.c.alone()) {
 		h.withoutMetadata(broken)
 	} else {
 		h.apply(h.image, broken)

@@ -95,7 +95,7 @@ func (p *Liveness) NeverCaughtUp() bool {
 }
 
 func (p *Liveness) recent(v replicaState) bool {
-	return v.ReplicaID == p.newest.LeaderID || v.LastCaughtUpTimestamp >= 0 && p.now-v.LastCaughtUpTimestamp <= VoterLag.Milliseconds()
+	return v.ReplicaID == p.newest.LeaderID || (v.LastCaughtUpTimestamp >= 0 && p.now-v.LastCaughtUpTimestamp <= VoterLag.Milliseconds())
 }
 
 func (p *Liveness) proven(v replicaState) bool {

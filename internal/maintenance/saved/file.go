@@ -74,7 +74,7 @@ func (r *fileReader) read() (out fileBatch, _ error) {
 		} else if err == nil {
 			r.pos += size
 			if fits, confirmed := r.place(b); fits {
-				out.Batch, out.doubtful = b, r.searched || r.isAside() && !confirmed
+				out.Batch, out.doubtful = b, r.searched || (r.isAside() && !confirmed)
 				r.next, r.intact = b.NextOffset(), r.intact+size
 				return out, nil
 			}

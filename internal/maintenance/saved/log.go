@@ -24,7 +24,7 @@ type Log struct {
 func (l *Log) EachCommitted(from kafka.Offset, f func(record.Batch) bool) error {
 	for c := (cursor{log: l}); ; {
 		b, err := c.seek(from)
-		if b.Batch == nil || b.outcome == committed && !f(b.Batch) {
+		if b.Batch == nil || (b.outcome == committed && !f(b.Batch)) {
 			return err
 		}
 		from = b.NextOffset()

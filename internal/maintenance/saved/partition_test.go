@@ -86,7 +86,7 @@ func logOf(text string, perFetch int) *Log {
 	}
 	l.Fetch = func(offset kafka.Offset, readCommitted bool) (*kmsg.FetchResponseTopicPartition, error) {
 		rest := slices.DeleteFunc(slices.Clone(all), func(b record.Batch) bool {
-			return b.LastOffset() < offset || readCommitted && b.BaseOffset() >= l.LastStable
+			return b.LastOffset() < offset || (readCommitted && b.BaseOffset() >= l.LastStable)
 		})
 		p := &kmsg.FetchResponseTopicPartition{RecordBatches: slices.Concat(rest[:min(len(rest), perFetch)]...)}
 		for _, s := range aborts {

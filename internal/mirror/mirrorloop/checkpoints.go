@@ -146,7 +146,7 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 	}
 	mayCompare := func(tp kafka.TopicPartition) bool {
 		_, target, err := both.of(tp)
-		return !c.verified[tp] || err == nil && target.Start > 0
+		return !c.verified[tp] || (err == nil && target.Start > 0)
 	}
 	if slices.ContainsFunc(partitions, mayCompare) {
 		c.markCompacted(ctx, both)

@@ -43,7 +43,7 @@ func (c *cluster) read(ctx context.Context, spans map[kafka.TopicPartition]span,
 			continue
 		}
 		code, refused := errors.AsType[*fkerr.Error](err)
-		if refused && !code.Retriable || errors.Is(err, mirror.ErrDamaged) || client.Sleep(ctx, 100*time.Millisecond) != nil {
+		if (refused && !code.Retriable) || errors.Is(err, mirror.ErrDamaged) || client.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("read from %s: %w", c.alias, err)
 		}
 		topics = nil

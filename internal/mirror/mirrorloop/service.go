@@ -23,7 +23,7 @@ type Service struct{ flows []*flow }
 func New(c *mirror.Config, targets []string, log *slog.Logger) (*Service, error) {
 	s := new(Service)
 	for _, f := range c.Flows {
-		if !f.Runs() || len(targets) > 0 && !slices.Contains(targets, f.Target) {
+		if !f.Runs() || (len(targets) > 0 && !slices.Contains(targets, f.Target)) {
 			continue
 		}
 		r, err := newFlow(f, log)

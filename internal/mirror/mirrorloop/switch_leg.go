@@ -149,7 +149,7 @@ func (l *leg) steps(ctx context.Context) (map[string][]mirror.Step, error) {
 func steadily[T any](ctx context.Context, call func(context.Context) (T, error)) (result T, err error) {
 	for range 20 {
 		result, err = call(ctx)
-		if !fkerr.IsRetriable(err) && !isAny(err, fkerr.FencedLeaderEpoch, fkerr.OffsetOutOfRange) || client.Sleep(ctx, electionTime) != nil {
+		if (!fkerr.IsRetriable(err) && !isAny(err, fkerr.FencedLeaderEpoch, fkerr.OffsetOutOfRange)) || client.Sleep(ctx, electionTime) != nil {
 			break
 		}
 	}

@@ -81,7 +81,7 @@ func (s *session) copy(chunks []*chunk) error {
 		rest, commit := chunks[:0], false
 		for _, c := range chunks {
 			_, narrowed := c.writes.Limit(c.Next)
-			commit = commit || narrowed && s.ExactlyOnce
+			commit = commit || (narrowed && s.ExactlyOnce)
 			if c.noted < len(c.records) {
 				rest = append(rest, c)
 			}
@@ -109,7 +109,7 @@ func (s *session) write(chunks []*chunk) error {
 		for ; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
 			n := recordSize(c.records[c.sent])
 			size += n
-			if size > c.batchBytes && c.sent > first || c.sent-first == most {
+			if (size > c.batchBytes && c.sent > first) || c.sent-first == most {
 				break
 			}
 			total, active = total+n, active+1

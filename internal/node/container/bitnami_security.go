@@ -181,7 +181,7 @@ func (c *Container) scramUsers(p properties) (args []string, err error) {
 	sasl := false
 	protocols := protocolsOf(cmp.Or(p["listener.security.protocol.map"], standardProtocols))
 	for name, protocol := range protocols {
-		sasl = sasl || strings.HasPrefix(protocol, "SASL_") && address(p["listeners"], name) != ""
+		sasl = sasl || (strings.HasPrefix(protocol, "SASL_") && address(p["listeners"], name) != "")
 	}
 	// A mounted file brings its own logins, and must not get a user with the default password.
 	if !sasl || c.exists(c.bitnamiFile()) {

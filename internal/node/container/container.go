@@ -81,7 +81,7 @@ func (c *Container) complete(text []byte) ([]byte, error) {
 	}
 	if p["log.dirs"] == "" {
 		// Confluent's and Bitnami's images override log.dir, so their records are in the default.
-		if dir := c.chooseDirectory(); p["log.dir"] == "" || c.formatted(dir) && !slices.ContainsFunc(list(p["log.dir"]), c.formatted) {
+		if dir := c.chooseDirectory(); p["log.dir"] == "" || (c.formatted(dir) && !slices.ContainsFunc(list(p["log.dir"]), c.formatted)) {
 			added["log.dirs"] = dir
 		}
 	}

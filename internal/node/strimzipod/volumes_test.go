@@ -99,7 +99,7 @@ func TestMovedLogKeepsItsRecordsAndVote(t *testing.T) {
 		afterEachCrash(t, usedDisk, "a b new", to, func(v Volumes) {
 			for _, dir := range v.Dirs {
 				got, err := digests(v.FS, dir+logName)
-				if dir == v.MetadataDir && !maps.Equal(got, want) || dir != v.MetadataDir && err == nil {
+				if (dir == v.MetadataDir && !maps.Equal(got, want)) || (dir != v.MetadataDir && err == nil) {
 					t.Errorf("the log in %s has %v", dir, slices.Sorted(maps.Keys(got)))
 				}
 			}
@@ -128,7 +128,7 @@ func TestControllerKnowsOfItsLoss(t *testing.T) {
 		})
 	}
 	afterEachCrash(t, func(*testing.T) *memfs.FS { return memfs.New() }, "a b", "b", func(v Volumes) {
-		if _, err := v.FS.Stat("b" + bootstrap); synced(t, v) != 0 || v.MetadataDir == "b" && err != nil {
+		if _, err := v.FS.Stat("b" + bootstrap); synced(t, v) != 0 || (v.MetadataDir == "b" && err != nil) {
 			t.Errorf("a new controller doesn't look new: %v", err)
 		}
 	})

@@ -21,7 +21,7 @@ func expect(t *testing.T, c *Chain, want string) {
 	t.Helper()
 	key, err := c.Load(t.Context(), nil)
 	cause, wantError := strings.CutPrefix(want, "!")
-	if wantError && (err == nil || !strings.Contains(err.Error(), cause)) || !wantError && (err != nil || key.ID != want || key.Secret != awstest.Secret) {
+	if (wantError && (err == nil || !strings.Contains(err.Error(), cause))) || (!wantError && (err != nil || key.ID != want || key.Secret != awstest.Secret)) {
 		t.Errorf("got %q, %v; want %s", key.ID, err, want)
 	}
 	if text := fmt.Sprint(key.Origin, err); strings.Contains(text, awstest.Secret) {

@@ -172,7 +172,7 @@ func (s *S3) page(names []string, prefix, after string) (page []string, truncate
 		order = func(a, b string) int { return strings.Compare(b, a) }
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, prefix) || after != "" && order(name, after) <= 0
+		return !strings.HasPrefix(name, prefix) || (after != "" && order(name, after) <= 0)
 	})
 	slices.SortFunc(names, order)
 	return names[:min(len(names), s.opt.PageSize)], len(names) > s.opt.PageSize

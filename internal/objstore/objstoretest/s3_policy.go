@@ -88,7 +88,7 @@ func (p *policy) allows(action, resource string) bool {
 			return s.Effect == effect && s.Action.match(action) && s.Resource.match(resource)
 		})
 	}
-	return p == nil || has("Allow") && !has("Deny")
+	return p == nil || (has("Allow") && !has("Deny"))
 }
 
 func (p patterns) match(text string) bool {

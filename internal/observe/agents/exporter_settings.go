@@ -125,7 +125,7 @@ func exporterLogin(take func(key string) string) (*login, error) {
 	iterations, badIterations := strconv.Atoi(cmp.Or(take("iterations"), strconv.Itoa(a.iterations)))
 	take("keyLength") // the hash has it
 	switch plain := algorithm == "" || strings.EqualFold(algorithm, "plaintext"); {
-	case name == "" || plain && password == "":
+	case name == "" || (plain && password == ""):
 		return nil, errors.New("username or password is missing")
 	case plain:
 		return plainLogin(name, password), nil

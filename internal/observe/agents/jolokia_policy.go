@@ -17,7 +17,7 @@ import (
 // missing.
 func findPolicy(location, jar string, env environment) (p jolokia.Policy, _ error) {
 	u, err := url.Parse(cmp.Or(location, "classpath:/jolokia-access.xml"))
-	if err != nil || u.Scheme != "file" && u.Scheme != "classpath" {
+	if err != nil || (u.Scheme != "file" && u.Scheme != "classpath") {
 		return p, errors.New("policyLocation must begin with file: or classpath:")
 	}
 	var text []byte

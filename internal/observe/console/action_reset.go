@@ -61,7 +61,7 @@ func planReset(k *connection, s *step) (any, error) {
 		return nil, err
 	}
 	keys := slices.DeleteFunc(client.SortedPartitions(offsets), func(p kafka.TopicPartition) bool {
-		return s.Topic != "" && p.Topic != s.Topic || s.Partition >= 0 && p.Partition != s.Partition
+		return (s.Topic != "" && p.Topic != s.Topic) || (s.Partition >= 0 && p.Partition != s.Partition)
 	})
 	if len(keys) == 0 {
 		return nil, errors.New("the group has no offset in these partitions")

@@ -63,7 +63,7 @@ func planExpiry(l *layout, before, after topicSettings) *expiry {
 	expiring := map[kafka.TopicPartition]expiringLog{}
 	var unknown []string
 	for _, key := range keys {
-		if known(starts, key) == nil || known(ends, key) == nil || known(kept, key) == nil || bySize && known(sizes, key) == nil {
+		if known(starts, key) == nil || known(ends, key) == nil || known(kept, key) == nil || (bySize && known(sizes, key) == nil) {
 			unknown = append(unknown, key.String())
 			continue
 		}

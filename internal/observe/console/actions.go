@@ -109,7 +109,7 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, refuse(http.StatusForbidden, "%s", v.limited)
 	case change && s.Action == "lab" && c.opts.Lab != nil:
 		return struct{}{}, c.opts.Lab.Do(ctx, s.Lab, int(s.Node))
-	case change && a.do == nil || !change && a.judge == nil && a.plan == nil:
+	case (change && a.do == nil) || (!change && a.judge == nil && a.plan == nil):
 		return nil, refuse(http.StatusBadRequest, "unknown action %.40q", s.Action)
 	case a.do != nil && !a.local && !v.target.role.Serves():
 		return nil, refuse(http.StatusConflict, "%s", refusalOf(v.target.role))

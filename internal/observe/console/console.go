@@ -83,7 +83,7 @@ func New(o Options) *Console {
 // Owns reports whether a path belongs to the console.
 func (c *Console) Owns(path string) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	return strings.HasPrefix(path, filesPath) || slices.Contains(pages, first) && (first != "" || path == "/")
+	return strings.HasPrefix(path, filesPath) || (slices.Contains(pages, first) && (first != "" || path == "/"))
 }
 
 // refusal is an error with its HTTP status.

@@ -22,7 +22,7 @@ type shares struct {
 func (s *shares) enter(owner string, shared bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.total == s.limit || shared && s.byOwner[owner] >= s.limit/4 {
+	if s.total == s.limit || (shared && s.byOwner[owner] >= s.limit/4) {
 		return false
 	}
 	if s.byOwner == nil {

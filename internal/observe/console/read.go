@@ -172,7 +172,7 @@ func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record)
 		if size > maxBatchBytes {
 			return fmt.Errorf("their batch has more than %d MB", maxBatchBytes>>20)
 		}
-		if offset := int64(r.Offset); offset >= s.end || offset >= s.next && !take(b, r) {
+		if offset := int64(r.Offset); offset >= s.end || (offset >= s.next && !take(b, r)) {
 			s.next, s.end = min(offset, s.end), min(offset, s.end)
 			return nil
 		}

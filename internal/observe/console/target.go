@@ -134,7 +134,7 @@ func describeListener(c *config.Broker, e metadata.Endpoint) *Target {
 	t := &Target{Listener: e.Name, security: c.Security(e.Name, "")}
 	t.protocol = protocols[min(max(int(e.Protocol), 0), len(protocols)-1)]
 	clientAuth := strings.ToLower(t.security("ssl.client.auth"))
-	t.certificate = config.UsesTLS(t.protocol) && clientAuth == "required" || t.protocol == "SSL" && clientAuth == "requested"
+	t.certificate = (config.UsesTLS(t.protocol) && clientAuth == "required") || (t.protocol == "SSL" && clientAuth == "requested")
 	if config.UsesSASL(t.protocol) {
 		enabled, _ := c.ForListener(e.Name, "sasl.enabled.mechanisms")
 		t.mechanisms = slices.DeleteFunc(slices.Clone(mechanisms), func(m string) bool {
@@ -152,7 +152,7 @@ func (t *Target) checkACLHosts(principal string, browser netip.Addr, own func() 
 		return nil
 	}
 	for a := range t.acls {
-		if a.Host == "*" || principal != "" && a.Principal != principal && a.Principal != "User:*" {
+		if a.Host == "*" || (principal != "" && a.Principal != principal && a.Principal != "User:*") {
 			continue
 		}
 		hosts := auth.ParseHosts(a.Host)

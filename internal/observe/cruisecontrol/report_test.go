@@ -35,7 +35,7 @@ func TestReport(t *testing.T) {
 		written[id] = fmt.Sprintf("%s %x", r.Key, r.Value)
 	}
 	for id := range byte(63) {
-		uncounted, flush := id >= 11 && id <= 15 && id != 14, id >= 40 && id <= 42 || id > 60
+		uncounted, flush := id >= 11 && id <= 15 && id != 14, (id >= 40 && id <= 42) || id > 60
 		if (written[id] == "") != (uncounted || flush) {
 			t.Errorf("metric %d: %q", id, written[id])
 		}

@@ -109,7 +109,7 @@ func (n Name) IsPattern() bool {
 
 // Matches reports whether the pattern n includes a name.
 func (n Name) Matches(name Name) bool {
-	if !glob(n.domain, name.domain) || !n.more && len(n.properties) != len(name.properties) {
+	if !glob(n.domain, name.domain) || (!n.more && len(n.properties) != len(name.properties)) {
 		return false
 	}
 	for _, p := range n.properties {

@@ -165,7 +165,7 @@ func (p *Policy) checkClient(r *http.Request) *failure {
 		return forbidden("the policy doesn't allow the client %s", from)
 	case p.has("http") && !slices.Contains(p.methods, strings.ToLower(r.Method)):
 		return forbidden("the policy doesn't allow the method %s", r.Method)
-	case p.strictOrigins && (origin == "" || len(p.origins) > 0 && !anyGlob(p.origins, origin)):
+	case p.strictOrigins && (origin == "" || (len(p.origins) > 0 && !anyGlob(p.origins, origin))):
 		return forbidden("the policy doesn't allow the origin %q", origin)
 	}
 	return nil

@@ -53,7 +53,7 @@ func (r *rates) addTo(b *Beans, started time.Time) (complete bool) {
 			continue
 		}
 		count, a := m.attributes["Count"].(int64), r.byName[key]
-		if a == nil || count < a.count && m.counted.After(a.at) { // the topic was created again
+		if a == nil || (count < a.count && m.counted.After(a.at)) { // the topic was created again
 			a = &averages{count: count, at: m.counted}
 			r.byName[key] = a
 		}

@@ -130,7 +130,7 @@ func stalled(log *storage.Log) bool { return log.Dir().Waits().ReadsStalled.Load
 
 func (l *Loop) expiry(now time.Time, log *storage.Log, topic kafka.TopicID, offset kafka.Offset) (_ *time.Duration, unknown bool) {
 	c := log.Config()
-	if !c.Delete || c.RetentionTime < 0 && c.RetentionBytes < 0 {
+	if !c.Delete || (c.RetentionTime < 0 && c.RetentionBytes < 0) {
 		return nil, false
 	}
 	newest, bytesAfter, known := log.Arrivals().Retained(offset)

@@ -22,7 +22,7 @@ func shorten(s string) string {
 	return strings.ToValidUTF8(s[:maxValue], "") + "…"
 }
 
-func isUnsafe(r rune) bool { return r == utf8.RuneError || r != '\t' && !unicode.IsGraphic(r) }
+func isUnsafe(r rune) bool { return r == utf8.RuneError || (r != '\t' && !unicode.IsGraphic(r)) }
 
 func replaceUnsafe(s string, replacement func(rune) string) string {
 	if !strings.ContainsFunc(s, isUnsafe) {

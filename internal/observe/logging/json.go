@@ -46,7 +46,7 @@ func jsonAttr(a slog.Attr) string {
 	_, named := value.(fmt.Stringer)
 	_, failure := value.(error)
 	v := reflect.ValueOf(value)
-	plain := v.CanInt() || v.CanUint() || v.Kind() == reflect.Bool || v.CanFloat() && !math.IsNaN(v.Float()) && !math.IsInf(v.Float(), 0)
+	plain := v.CanInt() || v.CanUint() || v.Kind() == reflect.Bool || (v.CanFloat() && !math.IsNaN(v.Float()) && !math.IsInf(v.Float(), 0))
 	if named || failure || !plain {
 		text = quote(text)
 	}

@@ -55,7 +55,7 @@ func (m *Monitor) writeAssignments(w *observe.Writer, image *metadata.Image, exp
 	leaderless, leaders := m.reportsCluster(image), safeguard.LeaderRacksOf(image)
 	for t := range image.Topics() {
 		for id, p := range t.Partitions() {
-			if p.Leader == m.id || p.Leader == kafka.NoBroker && leaderless {
+			if p.Leader == m.id || (p.Leader == kafka.NoBroker && leaderless) {
 				all = append(all, assignment{w.Partition(t.Name, id), int64(p.Leader), int64(len(p.Replicas)), int64(len(p.ISR)), p.Leader == leaders.Preferred(p.Replicas, p.ISR)})
 			}
 		}

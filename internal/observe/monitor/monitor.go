@@ -155,7 +155,7 @@ func New(c *config.Broker, getenv func(string) string) (*Monitor, error) {
 
 // Enabled reports whether anything reads the metrics. Otherwise nothing needs to be counted.
 func (m *Monitor) Enabled() bool {
-	return m.settings != nil || len(m.agents) > 0 || m.static.IsBroker && m.static.ReportsToCruiseControl()
+	return m.settings != nil || len(m.agents) > 0 || (m.static.IsBroker && m.static.ReportsToCruiseControl())
 }
 
 // Requests returns the meter for the node's server to update, or nil unless Enabled.

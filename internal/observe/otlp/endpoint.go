@@ -31,7 +31,7 @@ func EndpointOf(c *config.Broker) (*Endpoint, error) {
 	}
 	u, err := url.Parse(c.HighwaterTelemetryOtlpEndpoint())
 	switch {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "":
 		return nil, invalid(endpointKey, "write a URL such as http://localhost:4318/v1/metrics")
 	case u.User != nil:
 		return nil, invalid(endpointKey, "DescribeConfigs shows this URL, so move the user and password to an Authorization header in "+headersKey)

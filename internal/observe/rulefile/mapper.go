@@ -65,7 +65,7 @@ func (m *Mapper) Map(ctx context.Context, collect func(add jolokia.AddFunc)) (_ 
 }
 
 func (r *result) holdsFor(value any) bool {
-	return r.anyNumber && finite(value) || r.value == value || !finite(value) && format(r.value) == format(value)
+	return (r.anyNumber && finite(value)) || r.value == value || (!finite(value) && format(r.value) == format(value))
 }
 
 func (m *Mapper) match(ctx context.Context, from source, value any) (*result, error) {

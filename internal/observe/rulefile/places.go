@@ -53,7 +53,7 @@ func usesRMI(top *yaml.Node) (remote bool) {
 		if key == "httpServer" && empty { // its settings have lost their indent
 			return false
 		}
-		remote = remote || (key == "hostPort" || key == "jmxUrl") && !empty
+		remote = remote || ((key == "hostPort" || key == "jmxUrl") && !empty)
 	}
 	return remote
 }

@@ -181,7 +181,7 @@ func safeName(name string, lower bool) string {
 		switch {
 		case i == 0 && isDigit(c):
 			out = append(out, '_', byte(c))
-		case c == ':' || isDigit(c) || c <= unicode.MaxASCII && unicode.IsLetter(c):
+		case c == ':' || isDigit(c) || (c <= unicode.MaxASCII && unicode.IsLetter(c)):
 			out = append(out, byte(c))
 		case i == 0 || out[len(out)-1] != '_':
 			out = append(out, '_')

@@ -140,7 +140,7 @@ func (l *Loop) retire(f *fetcher) (retired bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	twin := fetcherID{f.id.leader, f.id.dir, f.id.index, CatchUp}
-	if f.hasChanges() || f.id.lane == InSync && l.fetchers[twin] != nil {
+	if f.hasChanges() || (f.id.lane == InSync && l.fetchers[twin] != nil) {
 		return false
 	}
 	delete(l.fetchers, f.id)

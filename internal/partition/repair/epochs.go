@@ -96,7 +96,7 @@ func (r *Replicas) WrongEpoch(d Doubt) (wrong bool, unknown error) {
 			continue
 		}
 		switch b := a.Batches[0]; {
-		case b.Last == d.Last && (b.Epoch == d.Listed || d.BeforeHistory && b.Epoch < d.Listed):
+		case b.Last == d.Last && (b.Epoch == d.Listed || (d.BeforeHistory && b.Epoch < d.Listed)):
 			return true, nil
 		case b.Last == d.Last && b.Epoch == d.Epoch:
 			confirmed = true

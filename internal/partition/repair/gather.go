@@ -143,7 +143,7 @@ func wholeBatches(batches []Batch, floor kafka.Offset, s Span) []Batch {
 func hasCompacted(theirs border.Border, first Batch, offset kafka.Offset) bool {
 	isThinned := first.First <= offset && !first.Full
 	hasGap := first.First > offset
-	return isThinned && !theirs.IsGivenUp(offset) || hasGap && theirs.MayBeCompacted(offset)
+	return (isThinned && !theirs.IsGivenUp(offset)) || (hasGap && theirs.MayBeCompacted(offset))
 }
 
 // holding has the answers to the question who has a whole range, with or without gaps.

@@ -118,7 +118,7 @@ func (q *inquiry) decide() (Plan, error) {
 	}
 	loss, notLost := q.findLoss()
 	ordered := notLost == nil && loss.within(q.d.Skip)
-	if ordered && !q.putsSkipOff() || notLost == nil && q.needsNoOperator() { // row 2
+	if (ordered && !q.putsSkipOff()) || (notLost == nil && q.needsNoOperator()) { // row 2
 		return q.planLoss(GiveUp, loss), nil
 	}
 	donor, noDonor := q.findDonor()
@@ -176,6 +176,6 @@ func (q *inquiry) gatheredSame() bool {
 // is gone in this log, or stay although its tombstone is gone in the other. The same goes for a
 // range whose neighbors may have wrong offsets.
 func (q *inquiry) mayBeCompacted() bool {
-	misplaced := q.d.Kind == Overlapping || q.held.holders == nil && q.held.misfits != nil
+	misplaced := q.d.Kind == Overlapping || (q.held.holders == nil && q.held.misfits != nil)
 	return !q.dense || q.all.compacted || misplaced
 }

@@ -199,7 +199,7 @@ func TestMutants(t *testing.T) {
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
-		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `return isThinned && !theirs.IsGivenUp(offset) || hasGap &&`, `return false && isThinned && hasGap &&`}}},
+		{Name: "LosePartialBatch", Rule: "a partly compacted batch isn't lost", Edits: []mutant.Edit{{"partition/repair/gather.go", `return (isThinned && !theirs.IsGivenUp(offset)) || (hasGap &&`, `return (false && isThinned && hasGap &&`}}},
 		{Name: "LoseBatchAfterGap", Rule: "a loss ends at the next batch of any replica", Edits: []mutant.Edit{{"partition/repair/search.go", `batches[0].Last < s.End {`, `batches[0].Last <= try {`}}},
 		{Name: "GuessDamageEnd", Rule: "a search goes on where the damage ends", Edits: []mutant.Edit{{"partition/repair/search.go", `case a.Resume > try:`, `case false:`}}},
 	}, func(name string, seed uint64) error {
@@ -299,7 +299,7 @@ func TestFailedFetchIsNoLoss(t *testing.T) {
 				calls := 0
 				r := replicas(func(offset kafka.Offset) Answer {
 					calls++
-					if calls == failing/2 || failing%2 == 1 && calls > failing/2 {
+					if calls == failing/2 || (failing%2 == 1 && calls > failing/2) {
 						return Answer{Err: errors.New("timeout")}
 					}
 					theirs := batches(offset)
@@ -335,7 +335,7 @@ func TestDonors(t *testing.T) {
 		r.Border = border.Border{Offset: 20, GivenUp: []Span{span(30, 31)}}
 		change(r)
 		p := r.Plan(Range{Span: span(10, 14)})
-		if want == wait && p.Verdict != Wait || want != wait && (p.Verdict != TakeCompacted || p.Donor != want || p.Cut != 31) {
+		if (want == wait && p.Verdict != Wait) || (want != wait && (p.Verdict != TakeCompacted || p.Donor != want || p.Cut != 31)) {
 			t.Errorf("%s: got verdict %d (%v) with donor %d and cut %d", name, p.Verdict, p.Why, p.Donor, p.Cut)
 		}
 	}

@@ -101,7 +101,7 @@ func (r *Replica) admitLocked(o AppendOptions) (*role, error) {
 	if err := r.leader.CheckAppend(o.Acks); err != nil {
 		return nil, err
 	}
-	if err := r.set.checkLost(r.leader); err != nil && (o.Acks == -1 || o.Acks == 1 && r.replaceableLocked()) {
+	if err := r.set.checkLost(r.leader); err != nil && (o.Acks == -1 || (o.Acks == 1 && r.replaceableLocked())) {
 		return nil, err
 	}
 	return ro, nil

@@ -315,7 +315,7 @@ func TestRetentionWaitsForFollower(t *testing.T) {
 		if _, err := r.Log().DeleteOldSegments(t0.Add(time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.Log().LogStartOffset(); got > fetched || fetched-got > 2 || fetched == 6 && got != 6 {
+		if got := r.Log().LogStartOffset(); got > fetched || fetched-got > 2 || (fetched == 6 && got != 6) {
 			t.Errorf("the follower has %d records, and the log begins at %d", fetched, got)
 		}
 	}
@@ -470,7 +470,7 @@ func TestAckQueue(t *testing.T) {
 				if !settled {
 					open++
 				}
-				if !settled && k.end <= hw || settled && err == nil && k.end > hw {
+				if (!settled && k.end <= hw) || (settled && err == nil && k.end > hw) {
 					t.Fatalf("round %d: end %d is settled %v at %d", round, k.end, settled, hw)
 				}
 			}

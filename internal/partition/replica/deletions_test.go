@@ -226,7 +226,7 @@ func TestDeletions(t *testing.T) {
 			check: func(m *mover, done bool) {
 				if p, _ := m.set.Image().Topic("t").Partition(0); p.HasReplica(self) {
 					whole("/a")(m, done)
-				} else if got := m.current(); len(got) > 0 || done && !slices.Equal(m.names(), []string{"/a/t-0-delete"}) {
+				} else if got := m.current(); len(got) > 0 || (done && !slices.Equal(m.names(), []string{"/a/t-0-delete"})) {
 					m.t.Errorf("the replica was removed, and t-0 lies in %q", got)
 				}
 			},
@@ -311,7 +311,7 @@ func TestDeletions(t *testing.T) {
 			},
 			check: func(m *mover, done bool) {
 				m.must(m.check(true))
-				if got := m.current(); len(got) != 1 || done && !slices.Equal(m.names(), []string{"/a/t-0-delete", "/b/t-0"}) {
+				if got := m.current(); len(got) != 1 || (done && !slices.Equal(m.names(), []string{"/a/t-0-delete", "/b/t-0"})) {
 					m.t.Errorf("t-0 lies in %q", got)
 				}
 			},

@@ -63,7 +63,7 @@ func TestDuplicateIsSyncedBeforeTheOtherIsDeleted(t *testing.T) {
 	m.copyLog("/a/t-0", "/b/t-0")
 	synced := false
 	m.fsys.SetFault(func(op memfs.Op) error {
-		synced = synced || op.Kind == memfs.OpSync && op.Name == "/a/t-0"+firstSegment
+		synced = synced || (op.Kind == memfs.OpSync && op.Name == "/a/t-0"+firstSegment)
 		if op.Kind == memfs.OpRename && op.Name == "/b/t-0" && !synced {
 			t.Error("the copy is deleted before the other log is synced")
 		}

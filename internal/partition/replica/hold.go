@@ -58,7 +58,7 @@ func (h *Hold) refusalUnlessAccepted() *kerr.Error {
 
 func (h *Hold) check(now time.Time) error {
 	refusal := h.refusalUnlessAccepted()
-	if refusal == nil || refusal == errComparing && now.Sub(h.began).Abs() >= HoldPatience {
+	if refusal == nil || (refusal == errComparing && now.Sub(h.began).Abs() >= HoldPatience) {
 		return nil
 	}
 	return refusal
@@ -114,7 +114,7 @@ func (r *Replica) considerHold(now time.Time, image *metadata.Image, p *metadata
 func (r *Replica) knownComplete(p *metadata.Partition) bool {
 	newest, _ := r.Log().EpochAt(r.Log().EndOffset() - 1)
 	followedWriter := r.holding.inSync && newest >= r.holding.inSyncIn
-	return p.LeaderEpoch == 0 || followedWriter && p.Recovery != metadata.Recovering
+	return p.LeaderEpoch == 0 || (followedWriter && p.Recovery != metadata.Recovering)
 }
 
 // electionAcceptsLoss takes any unclean election of Kafka's controllers for a decision, because

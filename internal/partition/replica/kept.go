@@ -187,7 +187,7 @@ func (s *Set) Kept(q undelete.Query) undelete.Report {
 	var cuts []cut.Kept
 	pair.KeptCuts.Decode(image, &cuts)
 	for t := range undelete.All(image) {
-		if t.Restoring || q.Name != "" && q.Name != t.Name {
+		if t.Restoring || (q.Name != "" && q.Name != t.Name) {
 			continue
 		}
 		if m := s.yetToKeep(t.ID); m != nil { // answer like a broker that hasn't seen the deletion

@@ -58,7 +58,7 @@ func TestUnlistedDirectory(t *testing.T) {
 	// broker leads: it can be copied from there.
 	m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = -1 }),
 		change(1, 3, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 9, []int32{9} }))
-	if got := m.names(); len(got) != len(before)+1 || !slices.Contains(got, "/b/t-3") && !slices.Contains(got, "/c/t-3") {
+	if got := m.names(); len(got) != len(before)+1 || (!slices.Contains(got, "/b/t-3") && !slices.Contains(got, "/c/t-3")) {
 		t.Errorf("directories %q, before %q", got, before)
 	}
 	m.commit()

@@ -141,7 +141,7 @@ func (m *mover) open() error {
 			return err
 		}
 		for _, p := range ps {
-			if p.Kind != logfile.Current && p.Kind != logfile.Future || path == m.damaged {
+			if (p.Kind != logfile.Current && p.Kind != logfile.Future) || path == m.damaged {
 				continue
 			}
 			if _, _, err := d.Open(p, m.config.Log, t0); err != nil {
@@ -288,11 +288,11 @@ func (m *mover) check(all bool) error {
 	l := r.Log()
 	end, start := l.EndOffset(), l.LogStartOffset()
 	switch {
-	case end > int64(len(m.values)) || end < m.durable || all && end != int64(len(m.values)):
+	case end > int64(len(m.values)) || end < m.durable || (all && end != int64(len(m.values))):
 		return fmt.Errorf("the log ends at %d; %d records were written, %d synced", end, len(m.values), m.durable)
 	case start < m.kept:
 		return fmt.Errorf("the log starts at %d, and %d was in a checkpoint", start, m.kept)
-	case start > m.start || all && start < m.floor:
+	case start > m.start || (all && start < m.floor):
 		return fmt.Errorf("the log starts at %d, not at %d to %d", start, m.floor, m.start)
 	case r.HighWatermark() != end:
 		return fmt.Errorf("high watermark %d, end %d", r.HighWatermark(), end)
@@ -439,7 +439,7 @@ func TestAlterDirRefused(t *testing.T) {
 	f := func(topic string, partition int32, path string, want *kerr.Error) {
 		t.Helper()
 		err := m.set.AlterDir(t0, kafka.TopicPartition{Topic: topic, Partition: partition}, path)
-		if want == nil && err != nil || want != nil && !errors.Is(err, want) {
+		if (want == nil && err != nil) || (want != nil && !errors.Is(err, want)) {
 			t.Errorf("%s-%d to %s: %v, want %v", topic, partition, path, err, want)
 		}
 	}
@@ -671,7 +671,7 @@ func TestMoveDirFails(t *testing.T) {
 		if err == nil {
 			err = m.write()
 		}
-		if failing == "/a" && !errors.Is(err, kerr.KafkaStorageError) || failing == "/b" && err != nil {
+		if (failing == "/a" && !errors.Is(err, kerr.KafkaStorageError)) || (failing == "/b" && err != nil) {
 			t.Errorf("%s fails: append to t-0: %v", failing, err)
 		}
 		if s := appendTo(t, m.replica(1), 1, batch(t, 1, 0, -1, 0)); s.err != nil {
@@ -851,7 +851,7 @@ func movePowerCuts(t *testing.T, version metadata.Version) {
 				names = slices.Delete(names, i, i+1)
 			}
 			for _, n := range names {
-				if strings.HasSuffix(n, "-future") || strings.HasSuffix(n, "-stray") && version != before37 {
+				if strings.HasSuffix(n, "-future") || (strings.HasSuffix(n, "-stray") && version != before37) {
 					t.Fatalf("%s: %q after all moves; notes %q", at, m.names(), m.notes)
 				}
 			}

@@ -59,7 +59,7 @@ func TestReadBounds(t *testing.T) {
 		q.LastFetchedEpoch = kafka.NoLeaderEpoch
 		got, out, err := read(t, r, reader, q)
 		wantErr(t, what, err, want)
-		if got != next || err == nil && out.HighWatermark != hw {
+		if got != next || (err == nil && out.HighWatermark != hw) {
 			t.Errorf("%s: read up to %d, high watermark %d; want %d, %d", what, got, out.HighWatermark, next, hw)
 		}
 	}
@@ -132,7 +132,7 @@ func TestReadDiverging(t *testing.T) {
 	f := func(last kafka.LeaderEpoch, offset kafka.Offset, diverging bool, wantEpoch kafka.LeaderEpoch, wantEnd kafka.Offset) {
 		t.Helper()
 		next, out, err := read(t, r, Reader{Follower: 2, FollowerEpoch: 102}, ReadRequest{Offset: offset, LeaderEpoch: epoch, LastFetchedEpoch: last})
-		if err != nil || out.Diverging != diverging || diverging && (out.DivergingEpoch != wantEpoch || out.DivergingEnd != wantEnd) || diverging != (next == -1) {
+		if err != nil || out.Diverging != diverging || (diverging && (out.DivergingEpoch != wantEpoch || out.DivergingEnd != wantEnd)) || diverging != (next == -1) {
 			t.Errorf("last %d, offset %d: up to %d, %v, %+v", last, offset, next, err, out)
 		}
 	}

@@ -133,7 +133,7 @@ func (r *Replica) readRemote(log *storage.Log, reader Reader, q ReadRequest, end
 	switch {
 	case reader.Follower >= 0 && gone:
 		return storage.Slice{}, kerr.OffsetMovedToTieredStorage
-	case reader.Follower < 0 && (gone || damaged && log.Tier().MayBeUploaded(q.Offset)):
+	case reader.Follower < 0 && (gone || (damaged && log.Tier().MayBeUploaded(q.Offset))):
 		q.Repairing = reader.Repairing
 		return r.set.Remote().Read(log, q, reader.Committed, end)
 	}
@@ -151,11 +151,11 @@ func (r *Replica) findOffset(log *storage.Log, timestamp int64, end kafka.Offset
 	default:
 		t, found, err = log.OffsetForTimestamp(timestamp, end)
 	}
-	if err != nil || !remote && !log.Tier().HasRemoteOnly() {
+	if err != nil || (!remote && !log.Tier().HasRemoteOnly()) {
 		return t, found, err
 	}
 	older, ok, err := r.set.Remote().Offset(log, timestamp, t.Timestamp)
-	if err != nil || ok && (timestamp != MaxTimestamp || older.Timestamp >= t.Timestamp) {
+	if err != nil || (ok && (timestamp != MaxTimestamp || older.Timestamp >= t.Timestamp)) {
 		return older, ok, err
 	}
 	return t, found, nil

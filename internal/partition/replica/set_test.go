@@ -14,7 +14,7 @@ import (
 
 func wantErr(t *testing.T, what string, err error, want *kerr.Error) {
 	t.Helper()
-	if want == nil && err != nil || want != nil && !errors.Is(err, want) {
+	if (want == nil && err != nil) || (want != nil && !errors.Is(err, want)) {
 		t.Errorf("%s: %v, want %v", what, err, want)
 	}
 }

@@ -197,10 +197,10 @@ func (s *Set) takesMoves(d *Dir) bool {
 // takesRemovals is like takesMoves, but also tries a sync, as a removal does. A full directory is
 // never left waiting, because a removal frees its space.
 func (s *Set) takesRemovals(d *Dir) bool {
-	return d.Space().Full() || !hangs(d) && s.answers(d, func() {
+	return d.Space().Full() || (!hangs(d) && s.answers(d, func() {
 		s.touch(d)
 		_ = d.FS().SyncDir(d.Path()) // the removal meets the error again
-	})
+	}))
 }
 
 // hangs reports whether calls to a directory are known to hang, and not only for lack of space.

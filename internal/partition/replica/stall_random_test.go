@@ -77,7 +77,7 @@ type freezingFS struct {
 // left returns how long a call for a path hangs. "" stands for any directory.
 func (f *freezingFS) left(name string) time.Duration {
 	z := f.frozen.Load()
-	if z == nil || name != "" && !strings.HasPrefix(name, z.dir) {
+	if z == nil || (name != "" && !strings.HasPrefix(name, z.dir)) {
 		return 0
 	}
 	return max(time.Until(z.until), 0)
@@ -379,7 +379,7 @@ func (s *stallRun) checkRemovals() {
 func (s *stallRun) checkCaughtUp() {
 	for _, x := range s.topics {
 		ro := x.role.Load()
-		if ro.leads != (x.leader == self) || ro.epoch != x.epoch || ro.leads && x.Replica.minISR != x.minISR {
+		if ro.leads != (x.leader == self) || ro.epoch != x.epoch || (ro.leads && x.Replica.minISR != x.minISR) {
 			s.t.Errorf("%v has the role %+v and min.insync.replicas %d, want %+v", x.partition, *ro, x.Replica.minISR, x)
 		}
 		if x.HighWatermark() < x.fetched {

@@ -408,7 +408,7 @@ func (l *Leader) Tick(now time.Time) Effects {
 	}
 	keep := make([]kafka.BrokerID, 0, len(l.partition.ISR))
 	for _, id := range l.partition.ISR {
-		if f := l.follower(id); id == l.opts.ID || f != nil && f.caughtUp(l.logEnd, now, l.opts.LagMax) {
+		if f := l.follower(id); id == l.opts.ID || (f != nil && f.caughtUp(l.logEnd, now, l.opts.LagMax)) {
 			keep = append(keep, id)
 		}
 	}

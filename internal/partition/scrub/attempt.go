@@ -42,7 +42,7 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	}
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	// No follower gets past a leader's damage to commit it. A tear may never have been committed.
-	if a.standing.AwaitsFollowers || l.Health().HasTears() && a.standing.Follows {
+	if a.standing.AwaitsFollowers || (l.Health().HasTears() && a.standing.Follows) {
 		others.HighWatermark = l.EndOffset()
 	}
 	others.CheckBorder = a.checkBorder
@@ -269,7 +269,7 @@ func (a *attempt) kindOf(d segment.Damage) repair.Kind {
 func (a *attempt) settle(d segment.Damage, p repair.Plan) bool {
 	needed := repair.Span{First: max(d.First, a.log.LocalStartOffset()), End: d.End}
 	belowStart := needed.First >= needed.End && d.Kind != segment.Unlinked
-	explained := a.log.Border().Explains(needed) || p.Verdict == repair.Keep && p.Compacted
+	explained := a.log.Border().Explains(needed) || (p.Verdict == repair.Keep && p.Compacted)
 	if d.Kind == segment.Gap && explained && !belowStart {
 		a.log.Health().RaiseBorder(d)
 		return true

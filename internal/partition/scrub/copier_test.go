@@ -34,7 +34,7 @@ func (n *node) hasFileWith(dir, text string) bool {
 	n.must(err)
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		b, _ := n.disk.ReadFile(dir+"/"+e.Name(), 1<<20)
-		return bytes.Contains(b, []byte(text)) || e.IsDir() && n.hasFileWith(dir+"/"+e.Name(), text)
+		return bytes.Contains(b, []byte(text)) || (e.IsDir() && n.hasFileWith(dir+"/"+e.Name(), text))
 	})
 }
 

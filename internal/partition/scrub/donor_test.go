@@ -92,7 +92,7 @@ func TestDonorRepairedDuringCopy(t *testing.T) {
 		w.setISR(2, 3, 1)
 		repaired := n.onceDuringCopy(w, 2, func() { donor.steps(15) })
 		n.steps(15)
-		if keys := n.keys(); !*repaired || slices.Contains(keys, "a") && !slices.Contains(keys, "-a") {
+		if keys := n.keys(); !*repaired || (slices.Contains(keys, "a") && !slices.Contains(keys, "-a")) {
 			w.failf("the log has %v; the donor was repaired meanwhile: %v", keys, *repaired)
 		}
 	})

@@ -65,7 +65,7 @@ func (r *reopener) takeOffline(j *job) {
 func (r *reopener) open(d *storage.Dir, p kafka.TopicPartition) {
 	m := r.o.Replicas.Membership(p)
 	unfit := r.unfit[p] && m.OthersMeetMinISR
-	if unfit && !m.Unelectable || !r.tries.take(p, r.o.Now()) {
+	if (unfit && !m.Unelectable) || !r.tries.take(p, r.o.Now()) {
 		return
 	}
 	delete(r.unfit, p)

@@ -113,7 +113,7 @@ func beginAgainPowerCuts(t testing.TB, seed uint64) error {
 			more = errors.Is(err, memfs.ErrPowerFailure)
 			n.crash()
 			n.steps(2)
-			if l := n.log(); l == nil || l.EndOffset() < w.end() && !l.Incomplete() {
+			if l := n.log(); l == nil || (l.EndOffset() < w.end() && !l.Incomplete()) {
 				w.failf("after %d calls, the log is offline, or counts as whole", calls)
 			}
 			n.follow()

@@ -65,7 +65,7 @@ func TestEveryBit(t *testing.T) {
 					w.failf("found %+v, want the offsets %d to %d", d, b.BaseOffset(), b.LastOffset())
 				}
 				for _, o := range all[:last+2] {
-					if got, err := n.consume(o.BaseOffset()); (err != nil) != (o.BaseOffset() == b.BaseOffset()) || err == nil && got != o.BaseOffset() {
+					if got, err := n.consume(o.BaseOffset()); (err != nil) != (o.BaseOffset() == b.BaseOffset()) || (err == nil && got != o.BaseOffset()) {
 						w.failf("a read at %d returns %d, %v", o.BaseOffset(), got, err)
 					}
 				}
@@ -538,7 +538,7 @@ func TestSourceHidesBatch(t *testing.T) {
 					b := w.batchOf(key, nil)
 					w.history = append(w.history, b)
 					for i, n := range w.nodes {
-						if i == 0 || b.BaseOffset() != 2 && b.BaseOffset() != hidden {
+						if i == 0 || (b.BaseOffset() != 2 && b.BaseOffset() != hidden) {
 							n.append(b)
 						}
 					}

@@ -462,7 +462,7 @@ func (n *node) zero(b stored, at, size int) {
 func values(batches []record.Batch, aborted func(i int) bool) map[string]string {
 	all := map[string]string{}
 	for i, b := range batches {
-		if b.Control() || b.Transactional() && aborted(i) {
+		if b.Control() || (b.Transactional() && aborted(i)) {
 			continue
 		}
 		for r := range b.All() {

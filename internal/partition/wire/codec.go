@@ -181,7 +181,7 @@ func (d *Decoder) nullableLen(flexible bool, size int) int {
 		n = int(d.Int32())
 	}
 	d.elements += max(n, 0)
-	if d.failed || n > maxElements || d.elements > maxTotal || n > 0 && n*size > len(d.src) {
+	if d.failed || n > maxElements || d.elements > maxTotal || (n > 0 && n*size > len(d.src)) {
 		d.fail()
 		return 0
 	}

@@ -22,7 +22,7 @@ func TestSearch(t *testing.T) {
 				s.Compared(base, base+size, result)
 			}
 			shareBatch := want > max(start, leaderStart)
-			if got, proven := s.Fork(); proven != shareBatch || proven && got != want {
+			if got, proven := s.Fork(); proven != shareBatch || (proven && got != want) {
 				t.Errorf("fork at %d, leader's log from %d: got %d, %v", want, leaderStart, got, proven)
 			}
 		}

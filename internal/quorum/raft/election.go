@@ -202,7 +202,7 @@ func (r *Raft) vote(candidate ReplicaKey) {
 
 // poll performs the work that is due for the current role and computes the next deadline.
 func (r *Raft) poll(now time.Time) {
-	r.joined = r.joined || r.cfg.AutoJoin && r.log.wasVoter(r.self, r.committed())
+	r.joined = r.joined || (r.cfg.AutoJoin && r.log.wasVoter(r.self, r.committed()))
 	// A role can immediately transition to the next, the longest chain being: Unattached,
 	// Prospective, Candidate, Leader, Resigned.
 	for range 16 {

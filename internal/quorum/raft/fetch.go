@@ -42,8 +42,8 @@ func (r *Raft) handleFetch(now time.Time, ev *Request, m *kmsg.FetchRequest) {
 		return
 	}
 	if len(m.Topics) != 1 || len(m.Topics[0].Partitions) != 1 || m.Topics[0].Partitions[0].Partition != 0 ||
-		m.Version < 13 && m.Topics[0].Topic != kafka.ClusterMetadataTopic ||
-		m.Version >= 13 && m.Topics[0].TopicID != kafka.MetadataTopic {
+		(m.Version < 13 && m.Topics[0].Topic != kafka.ClusterMetadataTopic) ||
+		(m.Version >= 13 && m.Topics[0].TopicID != kafka.MetadataTopic) {
 		top(kerr.InvalidRequest)
 		return
 	}

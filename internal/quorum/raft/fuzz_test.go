@@ -94,7 +94,7 @@ func FuzzRequest(f *testing.F) {
 				answers++
 			}
 		}
-		if after := r.Status(); after.HighWatermark != before.HighWatermark && after.Role != raft.Leader || after.Epoch < before.Epoch {
+		if after := r.Status(); (after.HighWatermark != before.HighWatermark && after.Role != raft.Leader) || after.Epoch < before.Epoch {
 			t.Errorf("%+v became %+v", before, after)
 		}
 		if known && answers != 1 {

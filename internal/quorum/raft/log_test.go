@@ -44,7 +44,7 @@ func TestLogCheck(t *testing.T) {
 		{&cut, 12, 1, diverging, at(10, 1)},
 	} {
 		v, where := c.log.check(c.offset, c.epoch)
-		if v != c.want || v != valid && where != c.at {
+		if v != c.want || (v != valid && where != c.at) {
 			t.Errorf("log %d..%d %v: check(%d, %d) = %d %v, want %d %v", c.log.start, c.log.end, c.log.epochs, c.offset, c.epoch, v, where, c.want, c.at)
 		}
 	}

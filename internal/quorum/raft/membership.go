@@ -251,7 +251,7 @@ func (r *Raft) handleUpdateVoter(now time.Time, ev *Request, m *kmsg.UpdateRaftV
 		return
 	}
 	level := r.KRaftVersion()
-	if r.lead.change != nil || r.highWatermark <= r.lead.epochStart || level > 0 && r.log.votersOffset() >= r.highWatermark {
+	if r.lead.change != nil || r.highWatermark <= r.lead.epochStart || (level > 0 && r.log.votersOffset() >= r.highWatermark) {
 		answer(kerr.RequestTimedOut) // another change is not committed yet; the voter tries again
 		return
 	}
@@ -286,7 +286,7 @@ func (r *Raft) CheckKRaftVersion(level int16) error {
 // voter as one batch, and returns the offset of the last record, or -1 if the level is already in
 // effect.
 func (r *Raft) UpgradeKRaftVersion(now time.Time, epoch kafka.LeaderEpoch, level int16) (kafka.Offset, error) {
-	if r.lead != nil && epoch != r.epoch || !r.shutdownAt.IsZero() {
+	if (r.lead != nil && epoch != r.epoch) || !r.shutdownAt.IsZero() {
 		return 0, errNotLeader(epoch)
 	}
 	voters, err := r.upgraded(level)
@@ -337,7 +337,7 @@ func (r *Raft) upgraded(level int16) (VoterSet, error) {
 func (r *Raft) membershipRequest(voter bool) kmsg.Request {
 	if voter {
 		own, _ := r.Voters().Get(r.cfg.ID)
-		if r.KRaftVersion() == 0 && r.reported || r.KRaftVersion() > 0 && own.equal(r.ownVoter(own.MinKRaft, own.MaxKRaft)) {
+		if (r.KRaftVersion() == 0 && r.reported) || (r.KRaftVersion() > 0 && own.equal(r.ownVoter(own.MinKRaft, own.MaxKRaft))) {
 			return nil
 		}
 		v := r.ownVoter(0, 0)

@@ -478,7 +478,7 @@ func (r *Raft) fetchSnapshotAnswered(now time.Time, n Node, q *kmsg.FetchSnapsho
 	switch {
 	case q.Topics[0].Partitions[0].Position != r.fetchingAt:
 		return true // the search has reached the leader at two addresses, and the other was faster
-	case p.ErrorCode == kerr.SnapshotNotFound.Code || p.ErrorCode == 0 && (id.Offset < 0 || id.Epoch < 0):
+	case p.ErrorCode == kerr.SnapshotNotFound.Code || (p.ErrorCode == 0 && (id.Offset < 0 || id.Epoch < 0)):
 		// The leader has a newer snapshot by now, which the next Fetch response will name.
 		r.note(false, "leader no longer has snapshot", "snapshot", r.fetching)
 		r.dropFetching()

@@ -34,7 +34,7 @@ func archive(t testing.TB, name string) map[string][]byte {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if h.Typeflag == tar.TypeDir || !strings.Contains(h.Name, "/__cluster_metadata-0/") && strings.Count(h.Name, "/") != 2 {
+		if h.Typeflag == tar.TypeDir || (!strings.Contains(h.Name, "/__cluster_metadata-0/") && strings.Count(h.Name, "/") != 2) {
 			continue
 		}
 		if files[h.Name], err = io.ReadAll(r); err != nil {

@@ -319,7 +319,7 @@ func TestDeletions(t *testing.T) {
 			},
 			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, done bool) {
 				all(t, n)
-				if start := n.r.log.StartOffset(); len(n.r.snapshots) == 0 || done && (len(n.r.snapshots) > 1 || start == 0) {
+				if start := n.r.log.StartOffset(); len(n.r.snapshots) == 0 || (done && (len(n.r.snapshots) > 1 || start == 0)) {
 					t.Errorf("snapshots %v, and the log begins at %d", n.r.snapshots, start)
 				}
 			},
@@ -341,7 +341,7 @@ func TestDeletions(t *testing.T) {
 			voters: 3, prepare: copied, act: load(leaderSnapshot),
 			check: func(t *testing.T, n *metadataNode, _ *memfs.FS, done bool) {
 				_, has := n.r.LatestSnapshot()
-				if !ends(t, n, 20, 20) && (done || has || !ends(t, n, 0, 5)) || has && !ends(t, n, 20, 20) {
+				if (!ends(t, n, 20, 20) && (done || has || !ends(t, n, 0, 5))) || (has && !ends(t, n, 20, 20)) {
 					t.Errorf("snapshot %v, and the log has %d to %d", has, n.r.log.StartOffset(), n.r.log.EndOffset())
 				}
 			},
@@ -376,7 +376,7 @@ func TestDeletions(t *testing.T) {
 				all(t, n)
 				names := n.names(t, fsys)
 				kept := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, ".aside.") })
-				if gone := !slices.Contains(names, "00000000000000000000.log"); gone && !kept || done && !gone {
+				if gone := !slices.Contains(names, "00000000000000000000.log"); (gone && !kept) || (done && !gone) {
 					t.Errorf("the damaged segment is gone: %v, its bytes are kept: %v", gone, kept)
 				}
 			},
@@ -412,7 +412,7 @@ func TestDeletions(t *testing.T) {
 				if saved {
 					least = 7
 				}
-				if kept := len(n.seen); kept < least || done && kept > 7 || !slices.Equal(n.seen, want[:kept]) {
+				if kept := len(n.seen); kept < least || (done && kept > 7) || !slices.Equal(n.seen, want[:kept]) {
 					t.Errorf("the records are %q", n.seen)
 				}
 			},

@@ -15,7 +15,7 @@ func (r *Replica) HasUndelivered() bool {
 	if !r.registered || r.loading {
 		return false
 	}
-	return r.delivered < r.highWatermark || r.role != nil && r.mayTellRole()
+	return r.delivered < r.highWatermark || (r.role != nil && r.mayTellRole())
 }
 
 // Deliver passes the next piece of the committed log to the callbacks and then any change of
@@ -143,7 +143,7 @@ func (r *Replica) snapshotFor() (kafka.OffsetAndEpoch, bool) {
 	if !ok || id == (kafka.OffsetAndEpoch{}) || id.Offset > r.highWatermark {
 		return id, false
 	}
-	return id, r.delivered == 0 && id.Offset > 0 || r.delivered < r.log.StartOffset()
+	return id, (r.delivered == 0 && id.Offset > 0) || r.delivered < r.log.StartOffset()
 }
 
 // deliverSnapshot passes a snapshot to the callback, in the background. Until the callback returns,

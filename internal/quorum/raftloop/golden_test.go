@@ -149,7 +149,7 @@ func TestBootstrapGolden(t *testing.T) {
 		{"3.3.2-single", "1", "data/bootstrap.checkpoint", 0},
 	} {
 		records, source, ok, err := ReadBootstrap(unpack(t, c.archive, c.prefix), "data")
-		if err != nil || !ok || source != c.source || c.records > 0 && len(records) != c.records {
+		if err != nil || !ok || source != c.source || (c.records > 0 && len(records) != c.records) {
 			t.Errorf("%s: %d records from %s, %v, %v", c.archive, len(records), source, ok, err)
 		}
 		for _, r := range records {

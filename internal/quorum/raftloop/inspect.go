@@ -66,7 +66,7 @@ func NamesTopics(base vfs.FS, dir string) bool {
 	found := false
 	err := ScanStored(base, dir, func(value []byte) {
 		id, _, _, err := schema.ReadFrameHeader(value)
-		found = found || err == nil && id == schema.IDTopicRecord
+		found = found || (err == nil && id == schema.IDTopicRecord)
 	})
 	return err != nil || found
 }

@@ -157,7 +157,7 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 		election.Committed = max(election.Committed, committed)
 	}
 	if opt.Controller {
-		election.CatchingUp = election.CatchingUp || opt.Lost != nil && opt.Lost()
+		election.CatchingUp = election.CatchingUp || (opt.Lost != nil && opt.Lost())
 		election.VoteLost = election.Epoch < 0 && state.EndOffset > 0
 	}
 	cfg := raft.Config{

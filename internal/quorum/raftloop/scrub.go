@@ -123,7 +123,7 @@ func (r *Replica) checkSnapshot(id kafka.OffsetAndEpoch, intact func() error) er
 // showsDamage reports whether an error of verifySnapshot is about the file's content. Of the
 // system's errors, only that of a bad sector is.
 func showsDamage(err error) bool {
-	return errors.Is(err, vfs.ErrUnreadable) || errors.As(err, new(*SnapshotError)) && !vfs.DiskFailed(err)
+	return errors.Is(err, vfs.ErrUnreadable) || (errors.As(err, new(*SnapshotError)) && !vfs.DiskFailed(err))
 }
 
 // uncached is a file system whose reads show what is on the disk.

@@ -62,7 +62,7 @@ func TestLoopShutdown(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			n.loop.Shutdown(ctx)
-			if took := time.Since(began); took > most || !gone && took < most {
+			if took := time.Since(began); took > most || (!gone && took < most) {
 				t.Errorf("gone %v: the shutdown took %v, want %v", gone, took, most)
 			}
 			began = time.Now()

@@ -18,7 +18,7 @@ var none = versions{0, -1}
 
 func (v versions) empty() bool             { return v.hi < v.lo }
 func (v versions) has(x int16) bool        { return v.lo <= x && x <= v.hi }
-func (v versions) covers(o versions) bool  { return o.empty() || v.lo <= o.lo && o.hi <= v.hi }
+func (v versions) covers(o versions) bool  { return o.empty() || (v.lo <= o.lo && o.hi <= v.hi) }
 func (v versions) and(o versions) versions { return versions{max(v.lo, o.lo), min(v.hi, o.hi)} }
 
 func (v *versions) UnmarshalJSON(b []byte) error {
@@ -117,7 +117,7 @@ func goName(name string) string {
 		upper := strings.ToUpper(w)
 		for i := strings.Index(name, w); i >= 0; {
 			end := i + len(w)
-			if end == len(name) || name[end] >= 'A' && name[end] <= 'Z' || name[end:] == "s" {
+			if end == len(name) || (name[end] >= 'A' && name[end] <= 'Z') || name[end:] == "s" {
 				name = name[:i] + upper + name[end:]
 			}
 			next := strings.Index(name[end:], w)

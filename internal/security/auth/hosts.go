@@ -19,7 +19,7 @@ func ParseHosts(host string) netip.Prefix {
 		return p
 	}
 	a, err := netip.ParseAddr(host)
-	if err != nil || a.Is6() && leadingZeros.ReplaceAllString(a.StringExpanded(), "$1") != host {
+	if err != nil || (a.Is6() && leadingZeros.ReplaceAllString(a.StringExpanded(), "$1") != host) {
 		return netip.Prefix{}
 	}
 	return netip.PrefixFrom(a, a.BitLen())

@@ -74,7 +74,7 @@ func (p *Policy) decide(first *pattern, c *Client, op kmsg.ACLOperation) Decisio
 		for _, rules := range [...][]rule{at.rulesOf(c.Principal), at.everyone} {
 			for i := range rules {
 				r := &rules[i]
-				if r.operations&(1<<op) == 0 || !r.anyHost && !r.hosts.Contains(c.Host) {
+				if r.operations&(1<<op) == 0 || (!r.anyHost && !r.hosts.Contains(c.Host)) {
 					continue
 				}
 				d = (Decision{Allowed: r.allow, Reason: "matching ACL", ACL: r.acl})

@@ -31,7 +31,7 @@ func model(acls []*metadata.ACL, open bool, c Client, a Action) bool {
 			continue
 		}
 		open = false
-		if x.Principal != c.Principal && x.Principal != "User:*" || !slices.Contains(hostsOf[c.Host.String()], x.Host) {
+		if (x.Principal != c.Principal && x.Principal != "User:*") || !slices.Contains(hostsOf[c.Host.String()], x.Host) {
 			continue
 		}
 		op := kmsg.ACLOperation(x.Operation)

@@ -9,7 +9,7 @@ import (
 
 func check(t *testing.T, got string, err error, want string) {
 	t.Helper()
-	if text, wantErr := strings.CutPrefix(want, "error: "); wantErr != (err != nil) || wantErr && !strings.Contains(err.Error(), text) || !wantErr && got != want {
+	if text, wantErr := strings.CutPrefix(want, "error: "); wantErr != (err != nil) || (wantErr && !strings.Contains(err.Error(), text)) || (!wantErr && got != want) {
 		t.Errorf("got %q, %v; want %s", got, err, want)
 	}
 }

@@ -129,7 +129,7 @@ func (v *SignedTokens) verify(token string) (Claims, error) {
 	}
 	header := signed.Signatures[0].Header
 	for _, key := range v.Keys(header.KeyID) {
-		if key.Use == "enc" || key.Algorithm != "" && key.Algorithm != header.Algorithm {
+		if key.Use == "enc" || (key.Algorithm != "" && key.Algorithm != header.Algorithm) {
 			continue
 		}
 		if _, err := signed.Verify(key.Public()); err == nil {

@@ -50,7 +50,7 @@ func parseBearer(message string) (actAs, token string, ok bool) {
 	if !named {
 		actAs = ""
 	}
-	if !named && header != "n," || !strings.HasSuffix(pairs, "\x01\x01") {
+	if (!named && header != "n,") || !strings.HasSuffix(pairs, "\x01\x01") {
 		return "", "", false
 	}
 	for pair := range strings.SplitSeq(pairs, "\x01") {

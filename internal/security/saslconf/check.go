@@ -108,7 +108,7 @@ func (p Properties) Weakness() (text, fix string) {
 func (p Properties) ignoredOptions(all strimzioauth.Options, entry map[string]string) string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if _, inEntry := entry["oauth."+name]; slices.Contains(strimzioauth.Deciding, name) || inEntry && !p.namesStrimzi(loginHandlerKey) {
+		if _, inEntry := entry["oauth."+name]; slices.Contains(strimzioauth.Deciding, name) || (inEntry && !p.namesStrimzi(loginHandlerKey)) {
 			names = append(names, "oauth."+name)
 		}
 	}

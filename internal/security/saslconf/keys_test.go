@@ -33,7 +33,7 @@ func TestKeysAreRefreshedWithoutLogins(t *testing.T) {
 			document.Store(text)
 			time.Sleep(d)
 			now := time.Now()
-			if got := len(k.find(t.Context(), now, "1")); got != want || want > 0 && time.Since(now) > 0 {
+			if got := len(k.find(t.Context(), now, "1")); got != want || (want > 0 && time.Since(now) > 0) {
 				t.Fatalf("%d keys after waiting for %v, want %d", got, time.Since(now), want)
 			}
 		}

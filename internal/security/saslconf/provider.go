@@ -148,7 +148,7 @@ func (e *endpoint) request(ctx context.Context, q question) ([]byte, error) {
 			}
 			return nil, failure
 		}
-		if q.form != nil || redirects == maxRedirects || next.Scheme != u.Scheme && next.Scheme != "https" {
+		if q.form != nil || redirects == maxRedirects || (next.Scheme != u.Scheme && next.Scheme != "https") {
 			failure.text += fmt.Sprintf(" and redirects to %.200s; configure the final URL", next.Redacted())
 			return nil, failure
 		}
@@ -215,7 +215,7 @@ func reason(response []byte, secret string) string {
 // temporary reports whether another request may succeed where one has failed with err.
 func temporary(err error) bool {
 	if e, ok := errors.AsType[*statusError](err); ok {
-		return e.status == http.StatusRequestTimeout || e.status == http.StatusTooManyRequests || e.status >= 500 && e.status != http.StatusNotImplemented
+		return e.status == http.StatusRequestTimeout || e.status == http.StatusTooManyRequests || (e.status >= 500 && e.status != http.StatusNotImplemented)
 	}
 	return !tlsconf.Rejected(err)
 }

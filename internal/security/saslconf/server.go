@@ -60,8 +60,8 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 // wantsSignatures reports whether any setting suggests that the operator expects signed tokens.
 func (p Properties) wantsSignatures() bool {
 	handler := p.class("sasl.server.callback.handler.class")
-	return p.namesStrimzi(serverHandlerKey) || handler != unsignedHandler &&
-		(handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator")
+	return p.namesStrimzi(serverHandlerKey) || (handler != unsignedHandler &&
+		(handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator"))
 }
 
 const unsignedHandler = "OAuthBearerUnsecuredValidatorCallbackHandler"

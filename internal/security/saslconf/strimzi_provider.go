@@ -32,7 +32,7 @@ func (p Properties) strimziProvider(entry map[string]string) (*strimziProvider, 
 	if err != nil {
 		return nil, err
 	}
-	if text := p.Get("sasl.jaas.config"); text == "" || p.Trusted != nil && p.Trusted(text) {
+	if text := p.Get("sasl.jaas.config"); text == "" || (p.Trusted != nil && p.Trusted(text)) {
 		p.Trusted = nil // the entry is from a file
 	}
 	for _, key := range []string{"oauth.server.bearer.token.location", "oauth.access.token.location"} {
@@ -46,7 +46,7 @@ func (p Properties) strimziProvider(entry map[string]string) (*strimziProvider, 
 			return nil
 		}
 		e := &endpoint{key: "oauth." + name, jaasKey: p.jaasKey(), tls: settings, noAccept: !o.Flag("include.accept.header", true)}
-		if e.url, err = url.Parse(o[name]); err != nil || e.url.Scheme != "http" && e.url.Scheme != "https" {
+		if e.url, err = url.Parse(o[name]); err != nil || (e.url.Scheme != "http" && e.url.Scheme != "https") {
 			err = fmt.Errorf("%s must be a URL that has the scheme http or https", e.key)
 		} else if o[name] == entry[e.key] && !p.allows(o[name]) {
 			err = notAllowed(e.key, e.url.Redacted())
@@ -62,7 +62,7 @@ func strimziTLS(o strimzioauth.Options) (*tlsconf.Settings, error) {
 	if inline && !strings.EqualFold(o["ssl.truststore.type"], "PEM") {
 		return nil, errors.New("oauth.ssl.truststore.certificates needs oauth.ssl.truststore.type=PEM")
 	}
-	if inline && o["ssl.truststore.certificates"] == "" || !inline && o.Has("ssl.truststore.location") && o["ssl.truststore.location"] == "" {
+	if (inline && o["ssl.truststore.certificates"] == "") || (!inline && o.Has("ssl.truststore.location") && o["ssl.truststore.location"] == "") {
 		return nil, errors.New("the trust store in the oauth.ssl.truststore.* options is empty")
 	}
 	settings, err := tlsconf.Load(func(key string) string {

@@ -45,7 +45,7 @@ func (localTokens) stop()                                       {}
 
 func (p Properties) oauthClient(options map[string]string) (franz.Mechanism, error) {
 	newSource, prefix := unsignedTokens, "unsecuredLoginExtension_"
-	if handler := p.class("sasl.login.callback.handler.class"); handler == "OAuthBearerLoginCallbackHandler" || handler == "" && p.Get(tokenKey) != "" {
+	if handler := p.class("sasl.login.callback.handler.class"); handler == "OAuthBearerLoginCallbackHandler" || (handler == "" && p.Get(tokenKey) != "") {
 		newSource, prefix = p.providerTokens, "extension_"
 	} else if p.namesStrimzi(loginHandlerKey) {
 		newSource, prefix = p.strimziTokens, "oauth.sasl.extension."

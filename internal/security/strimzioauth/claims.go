@@ -39,7 +39,7 @@ func (r *Rules) Verify(token string, keys func(id string) []jose.JSONWebKey) (Cl
 	}
 	id := signed.Signatures[0].Header.KeyID
 	for _, key := range slices.Backward(keys(id)) { // the last key with an ID hides the others
-		if key.KeyID != id || key.Use != "sig" && !r.o.Flag("jwks.ignore.key.use", false) {
+		if key.KeyID != id || (key.Use != "sig" && !r.o.Flag("jwks.ignore.key.use", false)) {
 			continue
 		}
 		payload, err := signed.Verify(key.Public())

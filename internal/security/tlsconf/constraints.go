@@ -109,7 +109,7 @@ func constraintsOf(authority *x509.Certificate) (k constraints, err error) {
 			return k, errors.New("has a name constraint with a minimum or maximum, which is not supported")
 		}
 		missedByGo := slices.Contains(checkedByGo, t.Base.Tag) && !knownToGo(t.Base)
-		if missedByGo || t.Base.Tag == directoryName && !decode(t.Base.Bytes, new([]namePartSET)) {
+		if missedByGo || (t.Base.Tag == directoryName && !decode(t.Base.Bytes, new([]namePartSET))) {
 			return k, errors.New("has name constraints that are damaged")
 		}
 	}
@@ -232,7 +232,7 @@ var likeHost = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9-]*(\.[a-zA-Z0-9][a-zA-
 func impliedNames(c *x509.Certificate) (out []name) {
 	if all := subjectValues(c, oidCommonName); len(all) > 0 {
 		host, ok := hostIn(all[len(all)-1][0])
-		if ok && (host.tag == ipName && len(c.IPAddresses) == 0 || host.tag == dnsName && len(c.DNSNames) == 0) {
+		if ok && ((host.tag == ipName && len(c.IPAddresses) == 0) || (host.tag == dnsName && len(c.DNSNames) == 0)) {
 			out = append(out, name{host.tag, host.value, true})
 		}
 	}

@@ -83,7 +83,7 @@ func equalTo(name []byte, spelling func(namePart) string) func(other []byte) boo
 	}
 	wanted := sync.OnceValue(func() []string { return short(name) })
 	return func(other []byte) bool {
-		return bytes.Equal(name, other) || wanted() != nil && slices.Equal(wanted(), short(other))
+		return bytes.Equal(name, other) || (wanted() != nil && slices.Equal(wanted(), short(other)))
 	}
 }
 

@@ -159,7 +159,7 @@ func trustedBags(bags []safeBag, keyType string) (trusted []typed) {
 			l.id = implicitID
 		}
 		switch isCert := bag.Type.String() == idCertBag; {
-		case isKey && l.id != "" || isCert && bag.has(idJavaTrusted):
+		case (isKey && l.id != "") || (isCert && bag.has(idJavaTrusted)):
 			entries = slices.DeleteFunc(entries, func(old label) bool { return l.alias != "" && old.alias == l.alias })
 			entries = append(entries, l)
 		case isCert:
@@ -185,7 +185,7 @@ func certificateOf(key label, certs []label) (own typed, found bool) {
 		switch {
 		case sameID && sameAlias:
 			return c.bag, true
-		case sameID || sameAlias && !byID:
+		case sameID || (sameAlias && !byID):
 			own, found, byID = c.bag, true, sameID
 		}
 	}
@@ -314,7 +314,7 @@ func toDER(ber []byte, depth int) (der, rest []byte, err error) {
 		}
 		rest = rest[digits:]
 	}
-	if size < 0 || size > len(rest) || first == indefinite && tag&compound == 0 {
+	if size < 0 || size > len(rest) || (first == indefinite && tag&compound == 0) {
 		return nil, nil, errNoPKCS12
 	}
 	body, rest := rest[:size], rest[size:]
@@ -323,7 +323,7 @@ func toDER(ber []byte, depth int) (der, rest []byte, err error) {
 		if first == indefinite {
 			children, end = rest, []byte{0, 0}
 		}
-		for body = nil; len(children) > 0 && end == nil || !bytes.HasPrefix(children, end); body = append(body, der...) {
+		for body = nil; (len(children) > 0 && end == nil) || !bytes.HasPrefix(children, end); body = append(body, der...) {
 			if der, children, err = toDER(children, depth+1); err != nil {
 				return nil, nil, err
 			}

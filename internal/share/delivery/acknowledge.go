@@ -29,7 +29,7 @@ func Valid(acks []Ack, highest int8) bool {
 	previous := kafka.NoOffset
 	for _, a := range acks {
 		n := int64(len(a.Types))
-		if a.First > a.Last || a.First < previous || n == 0 || n > 1 && a.Last-a.First != n-1 {
+		if a.First > a.Last || a.First < previous || n == 0 || (n > 1 && a.Last-a.First != n-1) {
 			return false
 		}
 		if slices.Min(a.Types) < Gap || slices.Max(a.Types) > highest {

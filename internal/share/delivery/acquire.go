@@ -140,7 +140,7 @@ func (a *acquisition) lock(s *span) {
 	if s.lot == nil {
 		n := len(a.acquired)
 		s.lot = a.lot
-		if n == 0 || a.acquired[n-1].Count > 1 || !a.Exact && a.lot.size >= a.BatchSize {
+		if n == 0 || a.acquired[n-1].Count > 1 || (!a.Exact && a.lot.size >= a.BatchSize) {
 			s.lot = new(lot)
 		}
 		s.lot.size += s.size()

@@ -161,7 +161,7 @@ func (s *Set) openedBy(conn string) (members []Member) {
 func (s *Set) removeSession(m Member, conn string) (partitions []*Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.sessionLocked(m); x == nil || conn != "" && x.conn != conn {
+	if x := s.sessionLocked(m); x == nil || (conn != "" && x.conn != conn) {
 		return nil
 	}
 	g := s.groups[m.Group]

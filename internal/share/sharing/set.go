@@ -144,7 +144,7 @@ func (s *Set) remove(p *Partition, onlyUnused bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.groups[p.group]
-	if g == nil || g.partitions[p.id] != p || onlyUnused && len(g.sessions) > 0 {
+	if g == nil || g.partitions[p.id] != p || (onlyUnused && len(g.sessions) > 0) {
 		return false
 	}
 	delete(g.partitions, p.id)

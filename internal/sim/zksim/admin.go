@@ -60,7 +60,7 @@ func (a *admin) idle() bool { return !a.c.w.Now.Before(a.busyUntil) }
 func (a *admin) change() {
 	c := a.c
 	b := pick(c.rand, c.brokers...)
-	if a.paused || !a.idle() || !b.reachable() || len(b.leaders) == 0 || !b.followsKRaft && !c.zk.up() {
+	if a.paused || !a.idle() || !b.reachable() || len(b.leaders) == 0 || (!b.followsKRaft && !c.zk.up()) {
 		return
 	}
 	topics := c.topics()

@@ -147,7 +147,7 @@ func (b *broker) watch() {
 }
 
 func (b *broker) heartbeat() {
-	if b.asking || b.mode == migratingMode && b.zkEpoch == 0 {
+	if b.asking || (b.mode == migratingMode && b.zkEpoch == 0) {
 		return
 	}
 	b.asking = true
@@ -261,7 +261,7 @@ func orderOf(req kmsg.Request) (o *order) {
 		}
 	case *kmsg.UpdateMetadataRequest:
 		o = &order{from: q.ControllerID, controllerEpoch: q.ControllerEpoch, brokerEpoch: q.BrokerEpoch, kraft: q.IsKRaftController, update: true}
-		q.UnknownTags.Each(func(tag uint32, value []byte) { o.full = o.full || tag == 0 && value[0] == full })
+		q.UnknownTags.Each(func(tag uint32, value []byte) { o.full = o.full || (tag == 0 && value[0] == full) })
 		for _, b := range q.LiveBrokers {
 			o.live = append(o.live, b.ID)
 		}
@@ -322,7 +322,7 @@ func (b *broker) obey(o *order) error {
 	for _, s := range o.states {
 		// A broker ignores a state whose leader it doesn't know to be alive.
 		known := s.leader == b.id || slices.Contains(b.live, s.leader)
-		if r := b.open(s); known && r.id == s.id && (s.leaderEpoch > r.leaderEpoch || s.leaderEpoch == r.leaderEpoch && o.kraft) {
+		if r := b.open(s); known && r.id == s.id && (s.leaderEpoch > r.leaderEpoch || (s.leaderEpoch == r.leaderEpoch && o.kraft)) {
 			b.c.check.ordered(r, s)
 			r.become(s)
 		}

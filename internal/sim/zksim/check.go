@@ -166,11 +166,11 @@ func (k *check) committed(by any, ops []znode.Op) {
 	overtaken := isTerm && newer != nil && newer.q == t.q && newer.epoch > t.epoch
 	switch {
 	case by == nil:
-	case at != atWrite && overtaken && (at == atRelease || !k.byHand && slices.ContainsFunc(ops, func(op znode.Op) bool { return op.Kind == znode.Delete })):
+	case at != atWrite && overtaken && (at == atRelease || (!k.byHand && slices.ContainsFunc(ops, func(op znode.Op) bool { return op.Kind == znode.Delete }))):
 		k.fail("Z4", "%v has ended the claim of %v", by, newer)
 	case at == atClaim:
 		k.ruler = by
-		k.twoRules = k.twoRules || k.byHand && !isTerm && slices.ContainsFunc(k.c.brokers, func(b *broker) bool { return b.setting == kraftMode || b.mode == kraftMode })
+		k.twoRules = k.twoRules || (k.byHand && !isTerm && slices.ContainsFunc(k.c.brokers, func(b *broker) bool { return b.setting == kraftMode || b.mode == kraftMode }))
 	case at == atRelease:
 		// A deposed controller that has missed the whole migration only ends its own late claim.
 		missed := k.wentBack == t.q && t.image.ZkMigration() != metadata.Migrating
@@ -246,7 +246,7 @@ func (k *check) dropped(r *replica, because string) {
 	k.c.Stats["replicas deleted because of "+because]++
 	s := stateOf(k.c.zk.topics, r.id, r.Partition)
 	if q := k.c.quorum; q != nil {
-		if logged := stateOf(topicsOf(q.image), r.id, r.Partition); s == nil || logged != nil && logged.leaderEpoch > s.leaderEpoch {
+		if logged := stateOf(topicsOf(q.image), r.id, r.Partition); s == nil || (logged != nil && logged.leaderEpoch > s.leaderEpoch) {
 			s = logged
 		}
 	}

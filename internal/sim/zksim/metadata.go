@@ -222,7 +222,7 @@ func (z *zooKeeper) facts() facts {
 		}
 		subject, ok := strings.CutPrefix(path, configDir)
 		// A broker writes the config before the topic, so one without a topic means nothing.
-		if !ok || strings.HasPrefix(subject, "changes") || strings.HasPrefix(subject, "topics/") && f[fact{subject, exists}] == "" {
+		if !ok || strings.HasPrefix(subject, "changes") || (strings.HasPrefix(subject, "topics/") && f[fact{subject, exists}] == "") {
 			continue
 		}
 		var node configNode

@@ -27,7 +27,7 @@ func TestMutants(t *testing.T) {
 	add("NoFence", "each write depends on /controller_epoch",
 		mutant.Edit{control, `Path: epochPath, Version: c.epochVersion}`, `Path: epochPath, Version: znode.AnyVersion}`})
 	add("ClaimFromSuccessor", "a controller leaves the claim of a higher epoch alone",
-		mutant.Edit{driver, `holder.KRaftEpoch >= d.epoch || !copied && control.Migration.Copied()`, `false`})
+		mutant.Edit{driver, `holder.KRaftEpoch >= d.epoch || (!copied && control.Migration.Copied())`, `false`})
 	add("WriteOldImage", "the Driver waits until the image has the copy and all decisions before the halt",
 		mutant.Edit{driver, `at.Offset >= d.floor && `, ``})
 	add("IgnoreNewerTree", "a controller stands down if ZooKeeper has changes that the log lacks",

@@ -70,7 +70,7 @@ func (o *operator) roll(from, to mode) (waits string, more bool) {
 	if waits == "" {
 		pick(c.rand, left...).restart(to)
 		_, brokerRules := c.check.ruler.(*zkController)
-		c.check.twoRules = c.check.twoRules || to == kraftMode && c.check.byHand && brokerRules
+		c.check.twoRules = c.check.twoRules || (to == kraftMode && c.check.byHand && brokerRules)
 	}
 	return waits, true
 }
@@ -259,5 +259,5 @@ func (c *Cluster) topics() []*topic {
 
 func (c *Cluster) logRules() bool {
 	q := c.quorum
-	return c.operator.final || q != nil && q.image.ZkMigration() == metadata.Migrating && c.zk.claimed()
+	return c.operator.final || (q != nil && q.image.ZkMigration() == metadata.Migrating && c.zk.claimed())
 }

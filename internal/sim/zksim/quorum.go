@@ -286,7 +286,7 @@ func (t *term) start(job *migration.Job) {
 		})
 	}
 	c.faults.reach(momentOf(job))
-	if job.Halt || job.Read != nil && t.unread != nil {
+	if job.Halt || (job.Read != nil && t.unread != nil) {
 		t.unread = map[string]bool{}
 	}
 	switch {

@@ -133,7 +133,7 @@ func (r *replica) fetched(by int32, end int) {
 func (r *replica) advance() {
 	end := len(r.log)
 	for _, id := range r.replicas {
-		if id != r.b.id && (slices.Contains(r.isr, id) || r.pending != nil && slices.Contains(r.pending.isr, id)) {
+		if id != r.b.id && (slices.Contains(r.isr, id) || (r.pending != nil && slices.Contains(r.pending.isr, id))) {
 			end = min(end, r.followers[id].end)
 		}
 	}

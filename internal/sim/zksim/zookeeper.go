@@ -166,7 +166,7 @@ func (z *zooKeeper) mix(first, second znode.Tree) znode.Tree {
 	maps.Copy(all, second)
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		source, depth := first, strings.Count(path, "/")
-		if depth > border || depth == border && z.c.chance(0.5) {
+		if depth > border || (depth == border && z.c.chance(0.5)) {
 			source = second
 		}
 		_, hasParent := out[path[:strings.LastIndexByte(path, '/')]]

@@ -82,7 +82,7 @@ func (r *kafkaReader) topics(k *known, m *kmsg.MetadataResponse, c *describe.Cat
 	c.Topics, c.Gone = nil, nil
 	for _, t := range m.Topics {
 		name := describe.Text(t.Topic)
-		if t.ErrorCode != 0 || describe.Local(name) || c.Hidden && kafka.IsInternalTopic(name) {
+		if t.ErrorCode != 0 || describe.Local(name) || (c.Hidden && kafka.IsInternalTopic(name)) {
 			continue
 		}
 		topic := describe.TopicOf(t)
@@ -121,7 +121,7 @@ func (r *kafkaReader) details(k *known, m *kmsg.MetadataResponse, v *kmsg.ApiVer
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
 	for _, t := range describe.Call[*kmsg.MetadataResponse](r.Reader, req).Topics {
-		switch denied := t.ErrorCode == kerr.TopicAuthorizationFailed.Code || t.ErrorCode == 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0; {
+		switch denied := t.ErrorCode == kerr.TopicAuthorizationFailed.Code || (t.ErrorCode == 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0); {
 		case !denied:
 		case describe.Text(t.Topic) == probeTopic:
 			c.Notes = append(c.Notes, "The link may not describe every topic. Those that it can't see are not copied.")

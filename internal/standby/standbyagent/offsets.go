@@ -110,7 +110,7 @@ func (a *Agent) writeOffset(to replica.Copy, k *schema.OffsetCommitKey, v *schem
 		a.polled[idOf(to.Replica)] = known
 	}
 	key, err := schema.AppendKey(nil, k)
-	if offset, ok := known.written[string(key)]; err != nil || ok && offset == v.Offset {
+	if offset, ok := known.written[string(key)]; err != nil || (ok && offset == v.Offset) {
 		return err
 	}
 	v.CommitTimestamp = now.UnixMilli()

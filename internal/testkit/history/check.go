@@ -235,7 +235,7 @@ func (c *checker) polls() {
 	expected := map[Partition][]int64{}
 	for _, p := range c.names {
 		for _, s := range c.logs[p] {
-			if op := c.sends[s.value]; s.polled || op != nil && c.result(op) == OK {
+			if op := c.sends[s.value]; s.polled || (op != nil && c.result(op) == OK) {
 				expected[p] = append(expected[p], s.offset)
 			}
 		}

@@ -115,7 +115,7 @@ func (c *checker) groups() {
 	committed := map[place]int64{}
 	floors := map[*Op]map[Partition]int64{} // the highest committed offsets at the start of an operation
 	for _, m := range c.moments() {
-		if m.op.Group == "" || m.op.Kind != Commit && m.op.Kind != Fetch || m.op.Result != OK {
+		if m.op.Group == "" || (m.op.Kind != Commit && m.op.Kind != Fetch) || m.op.Result != OK {
 			continue
 		}
 		if !m.end {

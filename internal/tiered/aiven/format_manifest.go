@@ -122,7 +122,7 @@ func decodeManifest(b []byte, size int32, pairs map[string]*rsa.PrivateKey) (l *
 	}
 	l = &layout{size: int64(size), chunkSize: int64(c.ChunkSize), parts: [...]*span{x.Offset, x.Time, x.Snapshot, x.Epochs, x.Transaction}}
 	for p, s := range l.parts {
-		if s == nil && tiered.Part(p) != tiered.TransactionIndex || s != nil && (s.Position < 0 || s.Size < 0 || s.Size > maxPartSize) {
+		if (s == nil && tiered.Part(p) != tiered.TransactionIndex) || (s != nil && (s.Position < 0 || s.Size < 0 || s.Size > maxPartSize)) {
 			return nil, fmt.Errorf("entry %d of segmentIndexes is absent or out of range", p+1)
 		}
 	}

@@ -87,7 +87,7 @@ func TestEachChunkTakesOneRequest(t *testing.T) {
 					t.Errorf("%s: the chunk at %d differs", mode, position)
 				}
 			}
-			if requests != 3 || mode != "plain" && size%chunkSize != 0 {
+			if requests != 3 || (mode != "plain" && size%chunkSize != 0) {
 				t.Errorf("%s: %d requests of %d bytes for chunks of %d", mode, requests, size, chunkSize)
 			}
 		}

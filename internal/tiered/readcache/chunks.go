@@ -194,7 +194,7 @@ func (c *Chunks) change(f func()) {
 	f()
 	first := true
 	c.waiting = slices.DeleteFunc(c.waiting, func(r *Range) bool {
-		if missing := c.missingLocked(r); missing == 0 || first && c.mayDownloadLocked(r, missing) {
+		if missing := c.missingLocked(r); missing == 0 || (first && c.mayDownloadLocked(r, missing)) {
 			c.admitLocked(r)
 			return true
 		}

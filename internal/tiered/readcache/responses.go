@@ -151,7 +151,7 @@ func (p *Payload) change(f func()) {
 		if p.pins > 0 {
 			return
 		}
-		unused := p.holders == 0 && (p.discarded || p.served && p.saved != nil)
+		unused := p.holders == 0 && (p.discarded || (p.served && p.saved != nil))
 		if unused || p.saved != nil {
 			p.of.freeMemoryLocked(p)
 		}

@@ -179,7 +179,7 @@ func (ds *downloads) tick(now time.Time) {
 	ds.mu.Lock()
 	ds.dropLocked(func(d *download) bool {
 		age := now.Sub(d.done).Abs()
-		return age > keepTime || d.err != nil && age > keepErrorTime || d.payload != nil && d.payload.Gone()
+		return age > keepTime || (d.err != nil && age > keepErrorTime) || (d.payload != nil && d.payload.Gone())
 	})
 	excess := len(ds.all) - ds.queued - maxAnswers
 	ds.dropLocked(func(*download) bool {

@@ -196,7 +196,7 @@ func (m *Manager) report(ctx context.Context, t *task, atOnce bool) error {
 	}
 	defer m.Wake()
 	r, due := m.dueReport(t)
-	if !due || atOnce && r.State != tiered.Paused {
+	if !due || (atOnce && r.State != tiered.Paused) {
 		return nil
 	}
 	record := tiered.ReportRecord(t.id, r)

@@ -61,7 +61,7 @@ func (m *Manager) compareWithCatalog(t *task, h *replica.Hold) bool {
 // compareWithStore begins to ask the store, if the leader of an empty log needs its answer.
 func (m *Manager) compareWithStore(t *task) {
 	h, now := t.replica.Hold(), m.o.Now()
-	if !h.Comparing() && !h.Refuses() || t.replica.Log().EndOffset() > 0 {
+	if (!h.Comparing() && !h.Refuses()) || t.replica.Log().EndOffset() > 0 {
 		return
 	}
 	m.mu.Lock()

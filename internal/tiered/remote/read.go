@@ -78,7 +78,7 @@ func (m *Manager) batchesFor(k *outlook, r replica.ReadRequest, q readQuestion, 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for {
-		i := slices.IndexFunc(rs.all, func(d *download) bool { return d.question == q || r.Download == 0 && d.contains(q) })
+		i := slices.IndexFunc(rs.all, func(d *download) bool { return d.question == q || (r.Download == 0 && d.contains(q)) })
 		if i < 0 {
 			return nil, nil, m.beginReadLocked(rs, k, q, end)
 		}

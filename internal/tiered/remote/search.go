@@ -40,7 +40,7 @@ func (m *Manager) Offset(log *storage.Log, timestamp, floor int64) (t segment.Ti
 	if timestamp >= 0 {
 		floor = timestamp
 	}
-	if err != nil || k.complete() && len(k.reaching(floor)) == 0 {
+	if err != nil || (k.complete() && len(k.reaching(floor)) == 0) {
 		return t, false, err
 	}
 	answer, err := m.searches.ask(timeQuestion{log, k.revision, k.Start, k.LocalStart, timestamp}, func(ctx context.Context) (any, error) {
@@ -154,7 +154,7 @@ func (s *source) newest(ctx context.Context, spans []tiered.Span) (segment.Times
 	slices.SortStableFunc(spans, func(a, b tiered.Span) int { return cmp.Compare(b.MaxTimestamp, a.MaxTimestamp) })
 	best := notFound
 	beats := func(timestamp int64, offset kafka.Offset) bool {
-		return timestamp > best.Timestamp || timestamp == best.Timestamp && offset < best.Offset
+		return timestamp > best.Timestamp || (timestamp == best.Timestamp && offset < best.Offset)
 	}
 	for _, p := range spans {
 		if !beats(p.MaxTimestamp, p.From) {

@@ -57,7 +57,7 @@ func TestFlippedBits(t *testing.T) {
 			s := source{store: store}
 			for offset := range p.End {
 				b, err := s.read(t.Context(), store, p, offset, p.End, int(n*size))
-				if err == nil && (b.next <= offset || !bytes.HasPrefix(store.last[:b.size], good[offset/2*size:b.next/2*size])) || err != nil && int64(bit/8)/size > offset/2 {
+				if (err == nil && (b.next <= offset || !bytes.HasPrefix(store.last[:b.size], good[offset/2*size:b.next/2*size]))) || (err != nil && int64(bit/8)/size > offset/2) {
 					t.Fatalf("bit %d, %d batches from offset %d: %+v, %v", bit, n, offset, b, err)
 				}
 			}

@@ -227,7 +227,7 @@ func (q *connectionQuota) admit(l *listener) bool {
 func (q *connectionQuota) full(l *listener) (full bool, changed chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if most := q.limits.Listeners[l.Name].Connections; most > 0 && q.per[l] >= most || q.outOfDescriptorsLocked(l) {
+	if most := q.limits.Listeners[l.Name].Connections; (most > 0 && q.per[l] >= most) || q.outOfDescriptorsLocked(l) {
 		return true, q.changed
 	}
 	exempt := l.Protected && q.s.brokerListeners.Load() > 1

@@ -138,7 +138,7 @@ func (b *budget) try(c *conn, n int) bool {
 	if c.claim != nil && c.claim.bytes != n {
 		b.forget(c)
 	}
-	if !b.limited || c.claim == nil && n <= maxPooled && b.take(n) {
+	if !b.limited || (c.claim == nil && n <= maxPooled && b.take(n)) {
 		return true
 	}
 	b.mu.Lock()
@@ -244,7 +244,7 @@ func (b *budget) nextLocked() *list.Element {
 
 // tryPart takes n bytes for the beginning of a frame, if that leaves more than half of the budget.
 func (b *budget) tryPart(n int) bool {
-	return !b.limited || n <= maxPooled && b.takeAbove(n, b.half+int64(n))
+	return !b.limited || (n <= maxPooled && b.takeAbove(n, b.half+int64(n)))
 }
 
 func (b *budget) take(n int) bool { return b.takeAbove(n, 0) }

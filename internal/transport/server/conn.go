@@ -517,7 +517,7 @@ func (c *conn) fill() error {
 	interrupted := c.state.Swap(running) != reading
 	now := time.Now()
 	c.tick(now)
-	if interrupted || err != nil && errors.Is(err, os.ErrDeadlineExceeded) {
+	if interrupted || (err != nil && errors.Is(err, os.ErrDeadlineExceeded)) {
 		// wake may set the deadline just after this line. The next read then fails immediately, and
 		// fill gets here again.
 		if derr := c.tcp.SetReadDeadline(time.Time{}); derr != nil {
@@ -596,7 +596,7 @@ func (c *conn) handleFrames() error {
 		}
 	}
 	if c.win != nil && c.r == c.w {
-		if len(c.win.b) > inPlace || c.raw == nil && len(c.win.b) > wrapped {
+		if len(c.win.b) > inPlace || (c.raw == nil && len(c.win.b) > wrapped) {
 			c.dropWindow()
 		}
 		c.r, c.w = 0, 0

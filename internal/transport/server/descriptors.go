@@ -141,7 +141,7 @@ func (s *Server) leastNeeded(newcomer *conn, all bool) *conn {
 		return a
 	}
 	for _, l := range s.listeners {
-		if l.quota != newcomer.l.quota || l.Protected && !all {
+		if l.quota != newcomer.l.quota || (l.Protected && !all) {
 			continue
 		}
 		left := sample

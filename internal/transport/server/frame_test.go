@@ -48,7 +48,7 @@ func TestHeaderVectors(t *testing.T) {
 		}
 		id := v.JSON.ClientID
 		if h.key != v.API || h.version != v.Version || h.correlationID != v.JSON.CorrelationID || string(h.body) != "body" ||
-			(h.clientID != nil) != (id != nil) || id != nil && string(h.clientID) != *id {
+			(h.clientID != nil) != (id != nil) || (id != nil && string(h.clientID) != *id) {
 			t.Errorf("API %d version %d: %+v", v.API, v.Version, h)
 		}
 		for cut := range b {
@@ -67,7 +67,7 @@ func TestClassOf(t *testing.T) {
 	sizes := map[int]int{}
 	for n := 1; n <= 9<<20; n += 1 + n/300 {
 		class, size := classOf(n)
-		if size < n || n > smallest && size > 4*n || n > 256<<10 && size > n*5/4 {
+		if size < n || (n > smallest && size > 4*n) || (n > 256<<10 && size > n*5/4) {
 			t.Fatalf("%d bytes: class %d of %d", n, class, size)
 		}
 		if old, ok := sizes[class]; ok && old != size {

@@ -75,7 +75,7 @@ func (m *Metrics) moveSoftware(from, to Software) Software {
 	} else {
 		delete(m.software, from)
 	}
-	if to.Name == "" || len(to.Name)+len(to.Version) > maxSoftwareBytes || m.software[to] == 0 && len(m.software) >= maxSoftware {
+	if to.Name == "" || len(to.Name)+len(to.Version) > maxSoftwareBytes || (m.software[to] == 0 && len(m.software) >= maxSoftware) {
 		return Software{}
 	}
 	if m.software == nil {

@@ -81,7 +81,7 @@ func (l *listener) pace(nc *net.TCPConn) bool {
 	}
 	l.metrics.Rejected.Add(1)
 	s.loud.say(slog.LevelInfo, "rejected connection, because its address exceeds connection_creation_rate", "listener", l.Name, "remote", remote.String())
-	if n, most := int(l.lingering.Load()), l.quota.descriptors; n >= maxLingering || most > 0 && n >= most/32 {
+	if n, most := int(l.lingering.Load()), l.quota.descriptors; n >= maxLingering || (most > 0 && n >= most/32) {
 		_ = nc.Close()
 		return false
 	}

@@ -105,7 +105,7 @@ func TestOnlyCallsUnderWayNeedLooks(t *testing.T) {
 		d := newDisk()
 		step(&d.Counters)
 		d.Look(d.now, d.Counters)
-		if at, needed := d.Deadline(); needed != (want != never) || needed && at.Sub(d.now) != want {
+		if at, needed := d.Deadline(); needed != (want != never) || (needed && at.Sub(d.now) != want) {
 			t.Errorf("needed: %v, after %v; want %v", needed, at.Sub(d.now), want)
 		}
 	}

@@ -204,7 +204,7 @@ func (c *crash) file(n *node) *node {
 func (c *crash) write(image []byte, off int64, data []byte, keep float64) []byte {
 	for len(data) > 0 {
 		n := min(int64(len(data)), c.block-off%c.block)
-		if keep == 1 || keep > 0 && c.rng.Float64() < keep {
+		if keep == 1 || (keep > 0 && c.rng.Float64() < keep) {
 			ch := change{off, data[:n]}
 			image = ch.apply(image)
 		}

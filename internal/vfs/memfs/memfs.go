@@ -164,7 +164,7 @@ func (m *FS) Ops() int64 {
 func (m *FS) FailPowerAfter(n int) {
 	left, cut := n, false
 	m.SetFault(func(op Op) error {
-		if cut || op.Kind.Changes() && left == 0 {
+		if cut || (op.Kind.Changes() && left == 0) {
 			cut = true
 			return fmt.Errorf("%s %s: %w", op.Kind, op.Name, ErrPowerFailure)
 		}

@@ -117,7 +117,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			}
 			finished = err == nil
 			got := look("a")(m.Crash(rng(seed)))
-			if got != "old" && got != "new" || finished && got != "new" {
+			if (got != "old" && got != "new") || (finished && got != "new") {
 				t.Fatalf("cut after %d, seed %d: %q", cut, seed, got)
 			}
 			seen[got]++

@@ -166,5 +166,5 @@ func atLeast58(release string) bool {
 	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n < 2 {
 		return false
 	}
-	return major > 5 || major == 5 && minor >= 8
+	return major > 5 || (major == 5 && minor >= 8)
 }

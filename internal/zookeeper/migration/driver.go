@@ -228,7 +228,7 @@ func (d *Driver) look() {
 		case control.ClusterID != d.opt.ClusterID:
 			d.pause(now, waitFor(ForZooKeeper, kafka.NoBroker, "ZooKeeper has the cluster %q, but the controllers were formatted for %q. "+
 				"Correct zookeeper.connect, or format them again with ZooKeeper's id.", control.ClusterID, d.opt.ClusterID))
-		case holder.KRaft() && !d.holdsClaim() && (holder.KRaftEpoch >= d.epoch || !copied && control.Migration.Copied()):
+		case holder.KRaft() && !d.holdsClaim() && (holder.KRaftEpoch >= d.epoch || (!copied && control.Migration.Copied())):
 			d.Brokers.Stop()
 			d.pause(now, waitFor(ForOtherQuorum, holder.ID, "Controller %d has claimed the cluster in epoch %d, for another quorum or after an election. "+
 				"If its quorum is gone for good, see highwater migrate rollback --controllers-stopped.", holder.ID, holder.KRaftEpoch))
@@ -239,7 +239,7 @@ func (d *Driver) look() {
 			d.prepare(zktree.AssignmentPatterns, func(time.Time, *zktree.Contents, []kafka.BrokerID) {
 				d.prepare(zktree.Patterns, d.claimForCopy)
 			})
-		case d.outdated != "" || !holder.KRaft() && (!control.Migration.Exists || control.Migration.Rollback):
+		case d.outdated != "" || (!holder.KRaft() && (!control.Migration.Exists || control.Migration.Rollback)):
 			// The request for the way back sets /migration, which hides what a broker has changed
 			// before it. So the cluster is not claimed again.
 			d.standDown(now)
@@ -348,7 +348,7 @@ func (d *Driver) standDown(now time.Time) {
 	switch m := d.control.Migration; {
 	case !d.halted:
 		d.halt()
-	case d.holdsClaim() || d.claimedLate() || d.mayEndInheritedClaim() || m.Rollback && !d.control.Controller.KRaft():
+	case d.holdsClaim() || d.claimedLate() || d.mayEndInheritedClaim() || (m.Rollback && !d.control.Controller.KRaft()):
 		d.release()
 	case d.outdated != "":
 		d.pause(now, append(d.inKRaftMode(stranded), waitFor(Outdated, kafka.NoBroker, "ZooKeeper has changes that the metadata log lacks: %s. "+

@@ -68,7 +68,7 @@ func live(image *metadata.Image, id kafka.BrokerID) *metadata.Broker {
 
 func liveChanged(from, to *metadata.Image, changes *metadata.Changes) bool {
 	for id := range changes.Brokers() {
-		if a, b := live(from, id), live(to, id); (a == nil) != (b == nil) || a != nil && a.Epoch != b.Epoch {
+		if a, b := live(from, id), live(to, id); (a == nil) != (b == nil) || (a != nil && a.Epoch != b.Epoch) {
 			return true
 		}
 	}

@@ -40,7 +40,7 @@ func (c *Client) connect(caller context.Context) (*conn, string, error) {
 				c.log.Info("connected to ZooKeeper", "server", server, "sessionTimeout", conn.timeout)
 				return conn, server, nil
 			}
-			if causes[server] == "" || err != errSilent && ctx.Err() == nil { // the last one is cut short
+			if causes[server] == "" || (err != errSilent && ctx.Err() == nil) { // the last one is cut short
 				causes[server] = server + ": " + err.Error()
 			}
 			if errors.Is(err, errRefused) {

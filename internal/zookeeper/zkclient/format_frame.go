@@ -109,7 +109,7 @@ func checkResponse(frame []byte, opcodeOf func(xid int32) (int32, bool)) error {
 	xid, code := f.header()
 	opcode, ok := opcodeOf(xid)
 	switch {
-	case f.short || !ok && xid != pingXid:
+	case f.short || (!ok && xid != pingXid):
 		return errMalformed
 	case code == codeNeedsLogin:
 		return errNeedsLogin

@@ -59,7 +59,7 @@ func (id identity) name(ctx context.Context) string {
 func (id identity) owns(ctx context.Context, cert *x509.Certificate, isFor, mayBeFor func(host string) bool) bool {
 	onlySubject := len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.URIs)+len(cert.EmailAddresses) == 0
 	address := id.address.String()
-	return isFor(address) || onlySubject && cert.Subject.CommonName == address && mayBeFor(address) || isFor(id.name(ctx))
+	return isFor(address) || (onlySubject && cert.Subject.CommonName == address && mayBeFor(address)) || isFor(id.name(ctx))
 }
 
 // authenticate begins a login. Kerberos needs the host in the server's principal. If the KDC has no

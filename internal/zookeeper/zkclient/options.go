@@ -148,7 +148,7 @@ func (p *parser) connect(text string) (servers []string, chroot string) {
 	if rest != "" {
 		chroot = "/" + rest
 	}
-	if chroot != "" && path.Clean(chroot) != chroot || strings.Contains(chroot, ",") && strings.Contains(chroot, ":") {
+	if (chroot != "" && path.Clean(chroot) != chroot) || (strings.Contains(chroot, ",") && strings.Contains(chroot, ":")) {
 		p.fail("zookeeper.connect=%s has an invalid chroot; write it once, after the last server and without a final slash", text)
 	}
 	for server := range strings.SplitSeq(list, ",") {
@@ -163,7 +163,7 @@ func (p *parser) connect(text string) (servers []string, chroot string) {
 		if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 			host = host[1 : len(host)-1]
 		}
-		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" || strings.HasSuffix(host, ":") && host != "::" || strings.ContainsAny(host, "[] \t") {
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" || (strings.HasSuffix(host, ":") && host != "::") || strings.ContainsAny(host, "[] \t") {
 			p.fail("zookeeper.connect: %q is not a host and a port; %s", server, example)
 		}
 		servers = append(servers, net.JoinHostPort(host, port))

@@ -138,7 +138,7 @@ func (p *parser) partition(t *topicNode, n int32, path string) (*schema.Partitio
 			return nil, damaged(path, err)
 		}
 	}
-	if len(s.ISR) == 0 || s.Leader != -1 && !slices.Contains(r.Replicas, s.Leader) || s.Recovery>>1 != 0 {
+	if len(s.ISR) == 0 || (s.Leader != -1 && !slices.Contains(r.Replicas, s.Leader)) || s.Recovery>>1 != 0 {
 		return nil, damaged(path, fmt.Errorf("the leader %d, the ISR %v or the recovery state doesn't fit the replicas %v", s.Leader, s.ISR, r.Replicas))
 	}
 	r.Leader, r.LeaderEpoch, r.ISR, r.LeaderRecoveryState, r.PartitionEpoch = s.Leader, s.LeaderEpoch, s.ISR, s.Recovery, node.Version

@@ -129,7 +129,7 @@ func (c *Control) Runs(id kafka.BrokerID) bool {
 
 // Interrupted reports whether a broker may have been the controller since /migration was set.
 func (c *Control) Interrupted() bool {
-	return !c.Controller.KRaft() || c.Migration.Exists && c.Controller.changed > c.Migration.changed
+	return !c.Controller.KRaft() || (c.Migration.Exists && c.Controller.changed > c.Migration.changed)
 }
 
 // The methods below return transactions that fail if any of the three nodes has changed. Those with

@@ -107,7 +107,7 @@ func (c *Contents) view() map[string]document {
 	for path := range c.tree { // in any order
 		_, known := docs[path]
 		_, hasOwner := c.tree[owner(path)]
-		if !known && (hasOwner && strings.HasPrefix(owner(path), topicsDir) || strings.HasPrefix(path, deletionsDir)) {
+		if !known && ((hasOwner && strings.HasPrefix(owner(path), topicsDir)) || strings.HasPrefix(path, deletionsDir)) {
 			docs[path] = unknown
 		}
 	}
@@ -196,7 +196,7 @@ func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 	differences := m.compare(to)
 	for i, d := range slices.Backward(differences) { // children first
 		delete(m.Skipped, d.path)
-		if d.have != nil && (d.want == nil && m.mayRemove(d.path, c) || d.want != nil && m.replacedState(d.path, to)) {
+		if d.have != nil && ((d.want == nil && m.mayRemove(d.path, c)) || (d.want != nil && m.replacedState(d.path, to))) {
 			differences[i].have = nil
 			delete(m.versions, d.path)
 			writes = append(writes, m.notify(Write{{Kind: znode.Delete, Path: d.path, Version: znode.AnyVersion}}, d.path))

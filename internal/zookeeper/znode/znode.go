@@ -39,7 +39,7 @@ func Matches(pattern, path string) bool {
 	for {
 		want, patternRest, patternGoesOn := strings.Cut(pattern, "/")
 		name, pathRest, pathGoesOn := strings.Cut(path, "/")
-		if want != name && want != "*" || patternGoesOn != pathGoesOn {
+		if (want != name && want != "*") || patternGoesOn != pathGoesOn {
 			return false
 		}
 		if !pathGoesOn {
@@ -52,7 +52,7 @@ func Matches(pattern, path string) bool {
 // ValidName reports whether ZooKeeper accepts a name as one part of a path.
 func ValidName(name string) bool {
 	return name != "" && name != "." && name != ".." && !strings.ContainsFunc(name, func(r rune) bool {
-		return r == '/' || r < 0x20 || r >= 0x7f && r <= 0x9f || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0
+		return r == '/' || r < 0x20 || (r >= 0x7f && r <= 0x9f) || (r >= 0xd800 && r <= 0xf8ff) || r >= 0xfff0
 	})
 }
 

@@ -56,7 +56,7 @@ func startNode() (peer.Node, error) {
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if s := software(); s != peer.Kafka && s != peer.Highwater || *record && s != peer.Kafka {
+	if s := software(); (s != peer.Kafka && s != peer.Highwater) || (*record && s != peer.Kafka) {
 		fmt.Fprintln(os.Stderr, "compat: -broker is highwater or kafka, and -record wants kafka")
 		os.Exit(2)
 	}

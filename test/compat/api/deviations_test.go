@@ -67,7 +67,7 @@ func foreseen(want, got map[string]any) (used bool) {
 		return map[string]any{}
 	}
 	w, g := partition(want), partition(got)
-	if w["ErrorCode"] != -1.0 || g["ErrorCode"] != 2.0 && g["ErrorCode"] != 87.0 {
+	if w["ErrorCode"] != -1.0 || (g["ErrorCode"] != 2.0 && g["ErrorCode"] != 87.0) {
 		return false
 	}
 	for _, field := range []string{"ErrorCode", "ErrorMessage", "LogStartOffset"} {

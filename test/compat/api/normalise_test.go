@@ -105,16 +105,16 @@ func (s *scene) plain(v reflect.Value, a kmsg.Response) any {
 			case name == "Documentation" || name == "ConfigDocumentation":
 				// The texts are Kafka's own, so only compare whether there is one.
 				m[name] = !f.IsZero() && !f.IsNil() && f.Elem().String() != ""
-			case moment[name] || a.Key() == 55 && quorum[name]:
+			case moment[name] || (a.Key() == 55 && quorum[name]):
 				m[name] = "#"
 				if f.Kind() == reflect.Int32 || f.Kind() == reflect.Int64 {
-					if f.Int() < 0 || f.Int() == 0 && name != "ProducerID" {
+					if f.Int() < 0 || (f.Int() == 0 && name != "ProducerID") {
 						m[name] = f.Int()
 					}
 				}
 			case name == "ReplicaDirectoryID":
 				m[name] = !f.IsZero()
-			case name == "Host" || name == "Topic" && f.Kind() == reflect.String:
+			case name == "Host" || (name == "Topic" && f.Kind() == reflect.String):
 				m[name] = f.String()
 			case name == "LogAppendTime" || name == "Timestamp":
 				m[name] = s.stamp(f)

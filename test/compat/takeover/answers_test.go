@@ -157,7 +157,7 @@ func sameStamp(want, wantLatest, got, gotLatest stamp, exact bool) bool {
 		return false
 	}
 	current := func(s []any, latest stamp) bool { l, ok := latest.([]any); return ok && len(l) == 3 && s[2] == l[2] }
-	return w[2] == g[2] || current(w, wantLatest) && current(g, gotLatest)
+	return w[2] == g[2] || (current(w, wantLatest) && current(g, gotLatest))
 }
 
 // sameOffsets checks that both answers contain the same ListOffsets results. If leaderEpoch is set,
@@ -202,8 +202,8 @@ var noELR = cmp.FilterPath(func(p cmp.Path) bool {
 	i, ok := p.Last().(cmp.MapIndex)
 	return ok && (i.Key().String() == "elr" || i.Key().String() == "lastKnownElr")
 }, cmp.Comparer(func(a, b any) bool {
-	empty := func(v any) bool { l, ok := v.([]any); return v == nil || ok && len(l) == 0 }
-	return empty(a) && empty(b) || reflect.DeepEqual(a, b)
+	empty := func(v any) bool { l, ok := v.([]any); return v == nil || (ok && len(l) == 0) }
+	return (empty(a) && empty(b)) || reflect.DeepEqual(a, b)
 }))
 
 // supported ignores the range of feature levels that a release supports.

@@ -46,7 +46,7 @@ type finding struct{ File, Severity, Check, Text, Kafka string }
 func (f *forecast) refusal() string {
 	for _, x := range f.Findings {
 		if strings.HasPrefix(x.Kafka, "does not start") || strings.HasPrefix(x.Kafka, "its controller does not start") || strings.HasPrefix(x.Kafka, "stops when") ||
-			strings.HasPrefix(x.Kafka, "the controller stops") || strings.HasPrefix(x.Kafka, "takes the ") && strings.Contains(x.Kafka, " offline") {
+			strings.HasPrefix(x.Kafka, "the controller stops") || (strings.HasPrefix(x.Kafka, "takes the ") && strings.Contains(x.Kafka, " offline")) {
 			return x.File + ": " + x.Text + ": " + x.Kafka
 		}
 	}
@@ -142,7 +142,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000
 			}
 		}
 		for _, p := range slices.Sorted(maps.Keys(got)) {
-			if w, known := want[p]; known && w != got[p] && !strings.HasPrefix(p, "__") || !known && got[p] != "0 to 0" {
+			if w, known := want[p]; (known && w != got[p] && !strings.HasPrefix(p, "__")) || (!known && got[p] != "0 to 0") {
 				t.Errorf("seed %d: %s: %s\n  %s: Kafka has %s, and fsck said %q", seed, name, done, p, got[p], want[p])
 			}
 		}

@@ -315,7 +315,7 @@ func extended(t *testing.T, before, after *answers, b *book) {
 			headers = append(headers, []any{h.Key, shown(h.Value)})
 		}
 		if !reflect.DeepEqual(got.Key, shown(want.Key)) || !reflect.DeepEqual(got.Value, shown(want.Value)) || !reflect.DeepEqual(got.Headers, headers) ||
-			got.Type == "C" && got.Timestamp != want.Timestamp.UnixMilli() || committed != (!want.aborted && got.Offset < stable) {
+			(got.Type == "C" && got.Timestamp != want.Timestamp.UnixMilli()) || committed != (!want.aborted && got.Offset < stable) {
 			wrong = append(wrong, fmt.Sprintf("%s was sent as key %q value %q headers %q time %d aborted %v, stable %d", l, want.Key, want.Value, want.Headers, want.Timestamp.UnixMilli(), want.aborted, stable))
 		}
 	}

@@ -267,7 +267,7 @@ func (h *history) wrong(t *testing.T, a *answers) []string {
 		acked++
 		tp := fmt.Sprintf("%s-%d", f.topic, f.partition)
 		if seen[id] || f.offset < h.trimmed[tp] ||
-			h.topics[f.topic] && (f.offset < latest[tp+" "+string(f.key)] || f.value == nil || f.txn != nil && !f.txn.committed) {
+			(h.topics[f.topic] && (f.offset < latest[tp+" "+string(f.key)] || f.value == nil || (f.txn != nil && !f.txn.committed))) {
 			continue
 		}
 		wrong = append(wrong, fmt.Sprintf("acknowledged, but gone: %s-%d at %d, key %s, id %s, transaction %+v", f.topic, f.partition, f.offset, f.key, id, f.txn))

@@ -63,14 +63,14 @@ func (d *directory) unchanged(t *testing.T, before map[string][]byte, moving str
 		now, there := after[name]
 		same := there && bytes.Equal(before[name], now)
 		switch ext := filepath.Ext(file); {
-		case same || moving != "" && strings.HasPrefix(partition, moving) || strings.HasSuffix(partition, "-delete"):
+		case same || (moving != "" && strings.HasPrefix(partition, moving)) || strings.HasSuffix(partition, "-delete"):
 		case ext == ".deleted" && !there:
 		case partition == "__cluster_metadata-0":
 			switch {
-			case ext == ".log" || file == "leader-epoch-checkpoint" && len(now) > 0:
+			case ext == ".log" || (file == "leader-epoch-checkpoint" && len(now) > 0):
 				// The log should continue where it ended. The second line of the epoch file is the
 				// number of entries, so compare only the last entry.
-				if ext == ".log" && !bytes.HasPrefix(now, before[name]) || ext != ".log" && !bytes.Contains(now, lastLine(before[name])) {
+				if (ext == ".log" && !bytes.HasPrefix(now, before[name])) || (ext != ".log" && !bytes.Contains(now, lastLine(before[name]))) {
 					t.Errorf("%s does not go on where it was", name)
 				}
 			case ext == ".index", ext == ".timeindex", ext == ".snapshot", file == "quorum-state":
@@ -107,7 +107,7 @@ func (d *directory) unchanged(t *testing.T, before map[string][]byte, moving str
 	}
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		partition, file := filepath.Base(filepath.Dir(name)), filepath.Base(name)
-		if _, there := before[name]; there || file == ".lock" || file == ".highwater-reserve" || file == "highwater-segments.deleted" || file == "highwater-border.deleted" || partition == "__cluster_metadata-0" || moving != "" && strings.HasPrefix(partition, moving) {
+		if _, there := before[name]; there || file == ".lock" || file == ".highwater-reserve" || file == "highwater-segments.deleted" || file == "highwater-border.deleted" || partition == "__cluster_metadata-0" || (moving != "" && strings.HasPrefix(partition, moving)) {
 			continue
 		}
 		if file == "recovery-point-offset-checkpoint" {
@@ -119,7 +119,7 @@ func (d *directory) unchanged(t *testing.T, before map[string][]byte, moving str
 		}
 		// Only one of the formatted nodes is a quorum by itself. That node may already have loaded
 		// its logs, but there are none.
-		if file == ".kafka_cleanshutdown" && !hasPartitions(after, filepath.Dir(name)) || strings.HasSuffix(file, "-offset-checkpoint") && len(checkpoint(t, name, after[name])) == 0 {
+		if (file == ".kafka_cleanshutdown" && !hasPartitions(after, filepath.Dir(name))) || (strings.HasSuffix(file, "-offset-checkpoint") && len(checkpoint(t, name, after[name])) == 0) {
 			continue
 		}
 		t.Errorf("%s is new", name)

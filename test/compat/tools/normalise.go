@@ -49,7 +49,7 @@ func tidy(text string, log bool) []string {
 		}
 		// After an error, the exception is part of the log. After a warning, it is part of the log
 		// only if stack frames follow; otherwise it is the tool's own output.
-		if inLog && logMore.MatchString(l) && (level == "ERROR" || level == "FATAL" || strings.TrimLeft(l, " \t") != l || l == "" || i+1 < len(lines) && traceLine.MatchString(lines[i+1])) {
+		if inLog && logMore.MatchString(l) && (level == "ERROR" || level == "FATAL" || strings.TrimLeft(l, " \t") != l || l == "" || (i+1 < len(lines) && traceLine.MatchString(lines[i+1]))) {
 			continue
 		}
 		inLog = false
@@ -199,7 +199,7 @@ func (r rule) apply(l string) string {
 			return out.String() + l[at:]
 		}
 		from, to := at+m[0], at+m[1]
-		if from > 0 && r.beside.MatchString(l[from-1:]) || to < len(l) && r.beside.MatchString(l[to:]) || from == to {
+		if (from > 0 && r.beside.MatchString(l[from-1:])) || (to < len(l) && r.beside.MatchString(l[to:])) || from == to {
 			out.WriteString(l[at : from+1]) // no match here; the next one may start one byte later
 			at = from + 1
 			continue

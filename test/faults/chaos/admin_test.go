@@ -319,7 +319,7 @@ func states(addr string, led bool) (map[string]string, error) {
 	for _, t := range a.(*kmsg.MetadataResponse).Topics {
 		s := topicState{replicas: make([][]int32, len(t.Partitions)), configs: map[string]string{}}
 		for _, p := range t.Partitions {
-			if int(p.Partition) >= len(t.Partitions) || led && p.Leader < 0 {
+			if int(p.Partition) >= len(t.Partitions) || (led && p.Leader < 0) {
 				return nil, fmt.Errorf("partition %s-%d of %d has leader %d", *t.Topic, p.Partition, len(t.Partitions), p.Leader)
 			}
 			s.replicas[p.Partition] = p.Replicas

@@ -100,7 +100,7 @@ func (c *cluster) disagreement(isr int) error {
 			}
 			for _, p := range t.Partitions {
 				name, leader := fmt.Sprintf("%s-%d", *t.Topic, p.Partition), [2]int32{p.Leader, p.LeaderEpoch}
-				if before, ok := leaders[name]; len(p.ISR) != isr || p.Leader < 0 || ok && before != leader {
+				if before, ok := leaders[name]; len(p.ISR) != isr || p.Leader < 0 || (ok && before != leader) {
 					return fmt.Errorf("node %d says that %s has leader %d in epoch %d and ISR %v", n.ID(), name, p.Leader, p.LeaderEpoch, p.ISR)
 				}
 				leaders[name] = leader
@@ -312,7 +312,7 @@ func fencings(t *testing.T, n peer.Node) int {
 	t.Helper()
 	count := 0
 	for line := range strings.Lines(metadataLog(t, n)) {
-		if strings.Contains(line, `"BROKER_REGISTRATION_CHANGE_RECORD"`) && strings.Contains(line, `"fenced":1`) || strings.Contains(line, `"FENCE_BROKER_RECORD"`) {
+		if (strings.Contains(line, `"BROKER_REGISTRATION_CHANGE_RECORD"`) && strings.Contains(line, `"fenced":1`)) || strings.Contains(line, `"FENCE_BROKER_RECORD"`) {
 			count++
 		}
 	}

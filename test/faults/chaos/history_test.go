@@ -410,7 +410,7 @@ func (s *scene) agreedCoordinator(ctx context.Context, group string) (id int32, 
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKeys = []string{group}
 		resp, err := req.RequestWith(ctx, s.direct.Broker(n.ID()))
-		if err != nil || len(resp.Coordinators) != 1 || resp.Coordinators[0].ErrorCode != 0 || i > 0 && resp.Coordinators[0].NodeID != id {
+		if err != nil || len(resp.Coordinators) != 1 || resp.Coordinators[0].ErrorCode != 0 || (i > 0 && resp.Coordinators[0].NodeID != id) {
 			return 0, false
 		}
 		id = resp.Coordinators[0].NodeID

@@ -227,7 +227,7 @@ func (s *scene) compareCopies(p history.Partition, offsets []int64) error {
 			if offset < first && s.store != nil && p.Topic != compactedTopic {
 				continue
 			}
-			if log[offset] == nil || known[offset] != nil && !bytes.Equal(known[offset], log[offset]) {
+			if log[offset] == nil || (known[offset] != nil && !bytes.Equal(known[offset], log[offset])) {
 				return fmt.Errorf("node %d has %x at offset %d, and another node %x", n.ID(), log[offset], offset, known[offset])
 			}
 			known[offset] = log[offset]

@@ -249,7 +249,7 @@ func (j *journal) result() (took map[activity]time.Duration, missing []activity,
 	defer j.mu.Unlock()
 	took = map[activity]time.Duration{}
 	for a, first := range j.first {
-		if len(first) == partitions || a.verb == "commit" && len(first) > 0 {
+		if len(first) == partitions || (a.verb == "commit" && len(first) > 0) {
 			took[a] = slices.Max(slices.Collect(maps.Values(first)))
 		} else {
 			missing = append(missing, a)

@@ -57,7 +57,7 @@ func (w *wan) listen(node int, _, addr string) string {
 
 func (w *wan) connect(in net.Conn, addr string, a, b int) {
 	travel := func(sent time.Time) {
-		for a != b && (time.Since(sent) < siteDelay || w.dark[a].Load() || w.dark[b].Load() || a+b == 1 && w.linkCut.Load()) {
+		for a != b && (time.Since(sent) < siteDelay || w.dark[a].Load() || w.dark[b].Load() || (a+b == 1 && w.linkCut.Load())) {
 			pause(siteDelay)
 		}
 	}

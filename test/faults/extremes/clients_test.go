@@ -318,7 +318,7 @@ func (c *client) usualForCluster(key kmsg.Key, field string) any {
 func (c *client) learn(resp kmsg.Response) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.started = c.started || resp.Key() == c.requests[0].Int16() && succeeded(reflect.ValueOf(resp))
+	c.started = c.started || (resp.Key() == c.requests[0].Int16() && succeeded(reflect.ValueOf(resp)))
 	epoch := func(code int16, epoch int32) {
 		if code == 0 || code == kerr.UnknownMemberID.Code || code == kerr.FencedMemberEpoch.Code {
 			c.epoch = max(epoch, 0)

@@ -192,7 +192,7 @@ func work(t *testing.T, n peer.Node, w *world, count *tally, r *rand.Rand, reque
 			count.add(req, resp, err)
 			if err == nil {
 				c.learn(resp)
-			} else if !mayWait(req) || !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) {
+			} else if !mayWait(req) || (!errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded)) {
 				count.failures.Add(1)
 				t.Errorf("%v, after %s from client %.20q", err, describe(req), clientID)
 			}

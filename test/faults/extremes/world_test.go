@@ -164,7 +164,7 @@ func succeeded(v reflect.Value) bool {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if v.Type().Field(i).Name == "ErrorCode" && v.Field(i).Int() != 0 || !succeeded(v.Field(i)) {
+			if (v.Type().Field(i).Name == "ErrorCode" && v.Field(i).Int() != 0) || !succeeded(v.Field(i)) {
 				return false
 			}
 		}

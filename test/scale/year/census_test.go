@@ -78,7 +78,7 @@ func (c *cluster) goroutines() (n int) {
 	_, stacks, _ := strings.Cut(profile(c.t, "goroutine", 1), "\n")
 	for stack := range strings.SplitSeq(stacks, "\n\n") {
 		unlabelled := !strings.Contains(stack, "# labels:")
-		if strings.Contains(stack, `"cluster":"`+c.name+`"`) || unlabelled && strings.Contains(stack, nodeCode) {
+		if strings.Contains(stack, `"cluster":"`+c.name+`"`) || (unlabelled && strings.Contains(stack, nodeCode)) {
 			count, err := strconv.Atoi(strings.Fields(stack)[0])
 			must(c.t, err)
 			n += count

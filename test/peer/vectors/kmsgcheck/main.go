@@ -145,7 +145,7 @@ func main() {
 		}
 		m.SetVersion(v.Version)
 		flexible := m.IsFlexible()
-		if v.Type == "requestHeader" && flexible != (v.Header == 2) || v.Type == "responseHeader" && (flexible && v.API != 18) != (v.Header == 1) {
+		if (v.Type == "requestHeader" && flexible != (v.Header == 2)) || (v.Type == "responseHeader" && (flexible && v.API != 18) != (v.Header == 1)) {
 			fmt.Printf("%s v%d: header version %d, kmsg flexible %v\n", v.Name, v.Version, v.Header, flexible)
 		}
 	})
@@ -502,7 +502,7 @@ func countUnknown(v reflect.Value) int {
 func hasTag(v reflect.Value, tag uint32, text string) bool {
 	found := false
 	walkTags(v, func(t kmsg.Tags) {
-		t.Each(func(k uint32, b []byte) { found = found || k == tag && hex.EncodeToString(b) == text })
+		t.Each(func(k uint32, b []byte) { found = found || (k == tag && hex.EncodeToString(b) == text) })
 	})
 	return found
 }
