@@ -560,7 +560,7 @@ func TestMutants(t *testing.T) {
 	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "partition/scrub/copier.go", `now.Before(k.hurry) {`, `false {`)
 	add("CleanBelowNoBorder", "a clean raises the border", cleanPowerCuts, "log/storage/rewrite.go", `if with.Compacted {`, `if false {`)
 	add("BorderAfterAppend", "a follower writes its border before a gap", followerLearnsModel, "log/storage/border.go", `if !l.border.outdated() {`, `if true {`)
-	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "border/border.go", `case from.Sent &&`, `case false &&`)
+	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "log/border/border.go", `case from.Sent &&`, `case false &&`)
 	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "log/storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
 	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "log/storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
 	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "log/storage/recover.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
