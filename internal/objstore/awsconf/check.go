@@ -7,6 +7,7 @@ package awsconf
 //  2. What the lines say about a profile's identity and server is what the library has found.
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +18,8 @@ import (
 	"strings"
 
 	awsconfig "github.com/aws/aws-sdk-go-v2/config"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // files describes AWS's config and credentials files.
@@ -27,13 +30,16 @@ type files struct {
 	// written has the last value of each key, by heading in the config file's form. A key that is
 	// indented below "s3 =" begins with "s3.".
 	written map[string]map[string]string
+	// decoded has the text of the files with a byte order mark, by path. The library would skip
+	// their first line, or all of them in UTF-16.
+	decoded map[string][]byte
 }
 
 // errFiles begins each error that leaves open whether a profile has credentials.
 var errFiles = errors.New("read AWS's profiles")
 
 func checkFiles() (f *files, err error) {
-	f = &files{written: map[string]map[string]string{}}
+	f = &files{written: map[string]map[string]string{}, decoded: map[string][]byte{}}
 	if f.config, err = f.checkFile("AWS_CONFIG_FILE", "config", ""); err == nil {
 		f.credentials, err = f.checkFile("AWS_SHARED_CREDENTIALS_FILE", "credentials", "profile ")
 	}
@@ -59,15 +65,20 @@ func (f *files) checkFile(pathVariable, name, prefix string) ([]string, error) {
 		return []string{path}, nil
 	}
 	data, err := os.ReadFile(path)
-	switch text := string(data); {
-	case errors.Is(err, fs.ErrNotExist):
-		f.missing, err = fmt.Errorf("%s names %s, which doesn't exist", from, path), nil
-	case strings.Contains(text, "\x00") || strings.Contains(text, "\ufeff"):
-		err = fmt.Errorf("%s is in UTF-16, or has a byte order mark; save it as UTF-8 without that mark", path)
-	case err == nil:
-		err = f.checkLines(path, text, prefix)
+	if errors.Is(err, fs.ErrNotExist) {
+		f.missing = fmt.Errorf("%s names %s, which doesn't exist", from, path)
+		return []string{path}, nil
+	} else if err != nil {
+		return nil, err
 	}
-	return []string{path}, err
+	text, err := config.DecodeText(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if !bytes.Equal(text, data) {
+		f.decoded[path] = text
+	}
+	return []string{path}, f.checkLines(path, string(text), prefix)
 }
 
 var (

@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -45,9 +48,7 @@ func loadProfile() (p profile, err error) {
 	if p.files, err = checkFiles(); err != nil {
 		return p, err
 	}
-	p.SharedConfig, err = awsconfig.LoadSharedConfigProfile(context.Background(), name, func(o *awsconfig.LoadSharedConfigOptions) {
-		o.ConfigFiles, o.CredentialsFiles = p.config, p.credentials
-	})
+	p.SharedConfig, err = p.load(name)
 	p.Profile = name
 	written := p.keys(name)
 	noRole, _ := errors.AsType[awsconfig.CredentialRequiresARNError](err)
@@ -65,6 +66,33 @@ func loadProfile() (p profile, err error) {
 		return p, err
 	}
 	return p, p.checkDefault()
+}
+
+// load lets the library read a profile. It only takes paths, so decoded text reaches it through a
+// pipe, which leaves no secret on a disk.
+func (f *files) load(name string) (awsconfig.SharedConfig, error) {
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	configFiles, credentialsFiles := slices.Clone(f.config), slices.Clone(f.credentials)
+	for _, paths := range [][]string{configFiles, credentialsFiles} {
+		if len(paths) == 0 || f.decoded[paths[0]] == nil {
+			continue
+		}
+		text := f.decoded[paths[0]]
+		r, w, err := os.Pipe()
+		if err != nil {
+			return awsconfig.SharedConfig{}, err
+		}
+		defer r.Close() // ends the write if the library hasn't read
+		writers.Go(func() {
+			defer w.Close()
+			w.Write(text) // checkProfile notices if the library has missed something
+		})
+		paths[0] = fmt.Sprint("/dev/fd/", r.Fd())
+	}
+	return awsconfig.LoadSharedConfigProfile(context.Background(), name, func(o *awsconfig.LoadSharedConfigOptions) {
+		o.ConfigFiles, o.CredentialsFiles = configFiles, credentialsFiles
+	})
 }
 
 func hasCredentials(p *awsconfig.SharedConfig) bool {
