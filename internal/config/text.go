@@ -29,6 +29,10 @@ var wideASCII = regexp.MustCompile(`\x00[^\x00]\x00`)
 // Other bytes stay as they are, so that an umlaut in an old comment does no harm. Outside of
 // comments, the caller refuses invalid UTF-8 with ErrNotUTF8.
 func DecodeText(data []byte) ([]byte, error) {
+	// A shell's echo appends half a character to UTF-16. As U+FFFD, it would join the last value.
+	if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
+		data = data[:len(data)-len(data)%2]
+	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if at := wideASCII.FindIndex(text); at != nil {
 		return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[0]], []byte("\n")), ErrUnmarkedUTF16)
@@ -38,10 +42,6 @@ func DecodeText(data []byte) ([]byte, error) {
 
 // decodeProperties is DecodeText for properties, which may also be in Java's ISO 8859-1.
 func decodeProperties(data []byte) ([]byte, error) {
-	// A shell's echo appends half a character to UTF-16. As U+FFFD, it would join the last value.
-	if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
-		data = data[:len(data)-len(data)%2]
-	}
 	text, err := DecodeText(data)
 	if !utf8.Valid(text) {
 		return latin1(data), nil

@@ -18,6 +18,8 @@ func TestDecodeText(t *testing.T) {
 	f("\ufeffö", "ö")
 	f("\xff\xfea\x00\xf6\x00\x3d\xd8\x00\xde", "aö😀")
 	f("\xfe\xff\x00a\x00\xf6", "aö")
+	f("\xff\xfea\x00\n", "a") // after echo >> file
+	f("\xfe\xff\x00a\n", "a")
 	f("a\xf6", "a\xf6") // neither guessed nor replaced
 	f("\ufeffa\xf6", "a\xf6")
 	f("a\n\x00", "a\n\x00") // a C string

@@ -17,6 +17,7 @@ func TestKey(t *testing.T) {
 		digits[:60] + "\n" + digits[60:] + "\n", fmt.Sprintf(" % x\n", key), "# east\r" + digits, `"` + letters + "\" \r\n",
 		letters + "\n", base64.RawURLEncoding.EncodeToString(key),
 		"\xff\xfe" + strings.Join(strings.Split(letters+"\r\n", ""), "\x00") + "\x00",
+		"\xff\xfe" + strings.Join(strings.Split(letters, ""), "\x00") + "\x00\n", // after echo >> file
 	} {
 		if got, err := parseKey([]byte(file)); !bytes.Equal(got, key) {
 			t.Errorf("%q gives %x, %v", file, got, err)
