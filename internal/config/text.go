@@ -26,8 +26,8 @@ var wideASCII = regexp.MustCompile(`\x00[^\x00]\x00`)
 // DecodeText returns the contents of a file without a byte order mark. It converts UTF-16 that has
 // such a mark, as PowerShell writes it, to UTF-8.
 //
-// Other bytes stay as they are, so that an umlaut in an old comment does no harm. Outside of
-// comments, the caller refuses invalid UTF-8 with ErrNotUTF8.
+// Other bytes stay as they are, so that an umlaut in an old comment does no harm. Where
+// they have a meaning, the caller uses UTF8OrLatin1, or refuses them with ErrNotUTF8.
 func DecodeText(data []byte) ([]byte, error) {
 	// A shell's echo appends half a character to UTF-16. As U+FFFD, it would join the last value.
 	if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
@@ -38,6 +38,15 @@ func DecodeText(data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[0]], []byte("\n")), ErrUnmarkedUTF16)
 	}
 	return text, err
+}
+
+// UTF8OrLatin1 returns a word or a line of a file, which it reads as ISO 8859-1 unless it is valid
+// UTF-8. Unlike U+FFFD, that keeps different bytes different.
+func UTF8OrLatin1(part string) string {
+	if utf8.ValidString(part) {
+		return part
+	}
+	return string(latin1([]byte(part)))
 }
 
 // decodeProperties is DecodeText for properties, which may also be in Java's ISO 8859-1.

@@ -90,6 +90,9 @@ func (k *securityCheck) checkLogins(listener string) {
 	names, _ := enabledMechanisms(k.c, listener)
 	for _, name := range names {
 		p := loginSettings(k.c, listener, name)
+		if text, fix := p.EncodingWarning(); text != "" {
+			k.report(config.LevelAdvice, listener, text+".", fix)
+		}
 		if text, fix := p.Weakness(); text != "" && len(p.CheckServer()) == 0 {
 			k.report(config.LevelMistake, listener, text+".", strings.ReplaceAll(fix, "LISTENER", strings.ToLower(listener)))
 		}

@@ -56,12 +56,6 @@ func checkJSON(text []byte) (at int64, err error) {
 	if !bytes.Contains(text, []byte("{")) {
 		return 0, nil
 	}
-	for line := range bytes.Lines(text) {
-		if !utf8.Valid(line) { // package json would change the name of a log directory
-			return at, config.ErrNotUTF8
-		}
-		at += int64(len(line))
-	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(new(json.RawMessage)); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
@@ -145,6 +139,9 @@ func checkScalar(field string, token json.Token, depth int) error {
 			return fmt.Errorf("%s is not the name of a topic", shown)
 		}
 	case "log_dirs":
+		if strings.ContainsRune(text, utf8.RuneError) { // package json has replaced a byte
+			return config.ErrNotUTF8
+		}
 		if !logDirValue.MatchString(text) {
 			return fmt.Errorf("the log directory %s is neither %q nor an absolute path", shown, anyLogDir)
 		}

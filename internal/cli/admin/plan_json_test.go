@@ -22,6 +22,7 @@ func TestDoubtfulJSON(t *testing.T) {
 	f(`"offset": 1, "offset": 9`, "", `line 2: "offset" appears twice`)
 	f(`"offset": 1,`, "", "line 2: the file is not valid JSON")
 	f("\"log_dirs\": [\"/j\xf6rg\"]", "", "line 2: the text is not valid UTF-8")
+	f("\"log_dirs\": [\"/jörg\"], \"note\": \"J\xf6rg\"", "\nf\xfcr sp\xe4ter", "")
 	f("\x00a\x00", "", "line 2: the text has zero bytes")
 	f(`"offset": -2`, "", `line 2: "offset" has the negative value -2`)
 	f(`"offset": 1.5`, "", `line 2: "offset" has the value 1.5`)

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
@@ -56,7 +55,7 @@ func parseOffsetRows(path string, data []byte, groups []string) (rows []planRow,
 	var title error // about a line that is only allowed above a header
 	seen := map[place]planRow{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
-		line = strings.TrimFunc(line, func(r rune) bool { return r != '\t' && invisible(r) })
+		line = strings.TrimFunc(config.UTF8OrLatin1(line), func(r rune) bool { return r != '\t' && invisible(r) })
 		fields, separated, err := splitRow(line)
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#") && (len(fields) < 4 || !slices.Contains(groups, fields[0])) &&
 			(len(fields) < 3 || !spreadsheetError.MatchString(fields[0]))
@@ -197,9 +196,6 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 		return row, fmt.Errorf("expected topic,partition,offset or group,topic,partition,offset, but found %q", fields)
 	case n > at.count || n <= max(at.group, at.topic, at.partition, at.offset):
 		return row, fmt.Errorf("expected %d fields as in line %d, but found %q", at.count, at.line, fields)
-	}
-	if slices.ContainsFunc([]int{at.group, at.topic, at.partition, at.offset}, func(i int) bool { return i >= 0 && !utf8.ValidString(fields[i]) }) {
-		return row, config.ErrNotUTF8
 	}
 	row.line, row.Topic = line, strings.TrimFunc(fields[at.topic], invisible)
 	switch {

@@ -49,7 +49,7 @@ func TestOffsetRows(t *testing.T) {
 	}
 	f("a,0,5\na,1,-1", "f, line 2: the offset -1 is negative")
 	f("Pl\xe4ne\ntopic,partition,offset,note\n# \xe4\na,0,5,\xe4", "g a-0=5;")
-	f("g,a,0,5\ngr\xfcn,a,1,5", "f, line 2: the text is not valid UTF-8")
+	f("g,a,0,5\ngr\xfcn,a,1,5\ngrün,a,2,5", "g a-0=5;grün a-1=5;grün a-2=5;")
 	f("a\x00,\x000\x00,\x005\x00", "f, line 1: the text has zero bytes")
 	f("a,-1,5", "f, line 1: the partition -1 is negative")
 	f("a,0,5\n\na,0,6", "f, line 3: a-0 gets offset 6 here, but 5 in line 1")

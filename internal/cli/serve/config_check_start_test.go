@@ -294,6 +294,26 @@ func TestCheckAndStartAgreeOnSlips(t *testing.T) {
 	}
 }
 
+// A JAAS file in ISO 8859-1 doesn't stop a node. Only the options that it uses get a warning.
+func TestJAASFileInLatin1(t *testing.T) {
+	b := newBench(t)
+	jaas := tooltest.WriteIn(t, b.files, "jaas.conf", "Other { a.B required user_cy=\"\xf6\"; };\n"+
+		"KafkaServer { "+tooltest.PlainModule+"user_ann=\"hunter2\xfc\" user_bob=\"grün\"; };")
+	t.Setenv("KAFKA_OPTS", "-Djava.security.auth.login.config="+jaas)
+	file := b.prepare(singleFile, onClient+"plain.sasl.jaas.config=")
+	_, _, findings := b.check(file)
+	started, log := b.start(file, nil)
+	if !started {
+		t.Errorf("the node doesn't start:\n%s", log)
+	}
+	for _, text := range []string{findings, log} {
+		warns := strings.Contains(text, jaas+" is not UTF-8 in user_ann,") && strings.Contains(text, "Save the file as UTF-8")
+		if !warns || regexp.MustCompile("hunter2|user_bob|user_cy").MatchString(text) {
+			t.Errorf("want a warning only about ann, without her password:\n%.3000s", text)
+		}
+	}
+}
+
 func TestCheckAndStartAgreeOnTheTree(t *testing.T) {
 	b, slips := newBench(t), slices.Concat(fatalSlips, harmlessSlips)
 	for name, text := range filesOfTheTree(t) {

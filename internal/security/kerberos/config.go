@@ -17,7 +17,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode/utf8"
 
 	krb5 "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
@@ -83,10 +82,7 @@ func (p *profile) read(path string) error {
 		if i := strings.IndexAny(line, "#;"); i >= 0 {
 			line = line[:i]
 		}
-		if !utf8.ValidString(line) {
-			p.misencoded = fmt.Errorf("%s: %w", path, config.ErrNotUTF8)
-		}
-		line = strings.TrimSpace(line)
+		line = strings.TrimSpace(config.UTF8OrLatin1(line))
 		if words := strings.Fields(line); len(words) > 1 && (words[0] == "include" || words[0] == "includedir") {
 			p.include(words[0], strings.TrimSpace(line[len(words[0]):]))
 			continue

@@ -82,6 +82,17 @@ func (p Properties) StoreWarnings() (warnings []tlsconf.Warning) {
 	return warnings
 }
 
+// EncodingWarning names the options of the mechanism's module that the JAAS file doesn't have in
+// UTF-8, and the fix. Both are "" if there are none.
+func (p Properties) EncodingWarning() (text, fix string) {
+	m, source, _ := p.module() // CheckServer reports the error
+	if len(m.latin1) == 0 {
+		return "", ""
+	}
+	return source + " is not UTF-8 in " + strings.Join(m.latin1, ", ") + ", so that is read as ISO 8859-1, and a password may not be the intended one",
+		"Save the file as UTF-8."
+}
+
 // Weakness returns how a listener checks tokens less strictly than its operator may think, and what
 // to do about it. Both are "" if there is no such thing.
 func (p Properties) Weakness() (text, fix string) {

@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -15,6 +15,7 @@ import (
 type module struct {
 	class   string
 	options map[string]string
+	latin1  []string // the options whose name or value was not UTF-8
 }
 
 // parser reads JAAS syntax. Its errors name a position instead of quoting the text, which contains
@@ -23,8 +24,9 @@ type parser struct {
 	text string
 	at   int
 	err  error
-	// ofFile means that nothing has checked the encoding yet. Comments may have any.
-	ofFile bool
+	// ofFile means that a word may be in ISO 8859-1. latin1Words counts those.
+	ofFile      bool
+	latin1Words int
 }
 
 var (
@@ -81,9 +83,13 @@ func (p *parser) module() module {
 		p.fail(flag)
 	}
 	for p.err == nil && !p.accept(';') {
+		before := p.latin1Words
 		key := p.word("an option, or the ; that ends the login module")
 		p.expect('=')
 		m.options[key] = p.word("a value in quotes")
+		if p.latin1Words > before {
+			m.latin1 = append(m.latin1, key)
+		}
 	}
 	return m
 }
@@ -116,10 +122,11 @@ func (p *parser) word(expected string) string {
 		p.fail(expected)
 		return ""
 	}
-	if p.ofFile && !utf8.ValidString(s) { // it would be another password than its author means
-		p.fail("valid UTF-8; save the file as UTF-8")
-	}
 	p.at += len(s)
+	if decoded := config.UTF8OrLatin1(s); p.ofFile && decoded != s {
+		s = decoded
+		p.latin1Words++
+	}
 	if s[0] != '"' && s[0] != '\'' {
 		return s
 	}

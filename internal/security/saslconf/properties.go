@@ -112,13 +112,19 @@ func (p Properties) jaasKey() string {
 
 // options returns the options of the mechanism's login module.
 func (p Properties) options() (map[string]string, error) {
+	m, _, err := p.module()
+	return m.options, err
+}
+
+// module returns the mechanism's login module, and its place for messages.
+func (p Properties) module() (_ module, source string, _ error) {
 	wanted, ok := loginModules[p.Mechanism]
 	if !ok {
-		return nil, fmt.Errorf("the SASL mechanism %s is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", p.Mechanism)
+		return module{}, "", fmt.Errorf("the SASL mechanism %s is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", p.Mechanism)
 	}
 	modules, source, err := p.modules()
 	if err != nil {
-		return nil, err
+		return module{}, "", err
 	}
 	// Java lets PLAIN and SCRAM use each other's module, and many configurations rely on it.
 	passwords := []string{loginModules[plain], loginModules[sasl.ScramSHA256]}
@@ -127,9 +133,9 @@ func (p Properties) options() (map[string]string, error) {
 		i = slices.IndexFunc(modules, func(m module) bool { return slices.Contains(passwords, m.class) })
 	}
 	if i < 0 {
-		return nil, fmt.Errorf("%s: the login module %s is not supported for the mechanism %s; use %s, or another mechanism%s", source, modules[0].class, p.Mechanism, wanted, p.whoLogsIn())
+		return module{}, "", fmt.Errorf("%s: the login module %s is not supported for the mechanism %s; use %s, or another mechanism%s", source, modules[0].class, p.Mechanism, wanted, p.whoLogsIn())
 	}
-	return modules[i].options, nil
+	return modules[i], source, nil
 }
 
 // modules returns at least one login module, from sasl.jaas.config or else from the JAAS file.

@@ -44,7 +44,7 @@ func file(t *testing.T, content string) string {
 
 func TestParseEntry(t *testing.T) {
 	m, err := parseEntry(` a.B Required /* x */ u = "a \"b\" \\;//" v='é' w=true user_a@b.c="" ; // end`)
-	contains(t, `{a.B map[u:a "b" \;// user_a@b.c: v:é w:true]} <nil>`, m, err)
+	contains(t, `{a.B map[u:a "b" \;// user_a@b.c: v:é w:true] []} <nil>`, m, err)
 	for text, want := range map[string]string{
 		`a.B required p="hunter2"`:    "column 25: expected an option, or the ;",
 		`a.B required p="hunter2;`:    "expected a value in quotes",
@@ -73,7 +73,6 @@ func TestJAASFile(t *testing.T) {
 	contains(t, "expected KAFKA_OPTS to define", err)
 }
 
-// A password should arrive unchanged or not at all.
 func TestEncodingsOfJAASFile(t *testing.T) {
 	f := func(text, want string) {
 		t.Helper()
@@ -83,7 +82,7 @@ func TestEncodingsOfJAASFile(t *testing.T) {
 		contains(t, strings.ReplaceAll(want, "FILE", path), sections, err)
 	}
 	f("// J\xf6rg\n/* \xf6 */ A { B required p=\"ö\"; };", "map[p:ö]")
-	f("A {\nB required p=\"\xf6\"; };", "FILE: line 2, column 14: expected valid UTF-8; save the file as UTF-8")
+	f("\xc4 { B required p=\"\xf6\" q=\"ö\" \xfc=\"\\\xe4\"; };", "map[p:ö q:ö ü:ä] [p ü]")
 	f("// old line ends\rA { B required p=x; };\r", "map[p:x]")
 	wide := strings.Join(strings.Split("A { B required p=_; };", ""), "\x00") + "\x00"
 	f("\xff\xfe"+strings.Replace(wide, "_", "\xf6", 1), "map[p:ö]")

@@ -22,6 +22,9 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 		return sasl.Mechanism{}, err
 	}
 	m := sasl.Mechanism{Name: p.Mechanism, MaxSession: session}
+	if text, fix := p.EncodingWarning(); text != "" {
+		log.Warn("the JAAS file has another encoding than UTF-8", "listener", p.Listener, "problem", text, "fix", fix)
+	}
 	if text, fix := p.Weakness(); text != "" && p.wantsSignatures() {
 		log.Warn("OAUTHBEARER ignores some settings", "listener", p.Listener, "reason", text, "fix", fix)
 	}
