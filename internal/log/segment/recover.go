@@ -285,6 +285,9 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *log
 			return 0, err
 		}
 		pos = int64(floor.Position)
+		if torn, err := s.tornTimeEntry(last, f, pos); err != nil || torn {
+			return 0, err
+		}
 	}
 	if saved != nil && saved.MaxTimestamp <= last.Timestamp {
 		pos = max(pos, saved.Position) // the timestamps may have stood still for the whole segment
@@ -299,15 +302,28 @@ func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File, saved *log
 		if !ok {
 			return -1, nil
 		}
-		// A torn entry can have its timestamp, but only a part of its offset.
-		named := n > 0 && h.BaseOffset() <= idx.maxTimestampOffset && idx.maxTimestampOffset <= h.LastOffset()
-		if named && h.MaxTimestamp() < last.Timestamp {
-			return 0, nil
-		}
 		if h.MaxTimestamp() <= last.Timestamp {
 			continue
 		}
 		_, i, err := idx.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) <= pos })
 		return i + 1, err
+	}
+}
+
+// tornTimeEntry reports whether an entry of the time index names no batch, or one with an older
+// timestamp. A power failure can leave an entry with its timestamp, but only a part of its offset.
+// The search begins at pos, which comes from the offset index, so it reads one interval of that.
+func (s *Segment) tornTimeEntry(e logfile.TimeEntry, f vfs.File, pos int64) (bool, error) {
+	offset := s.Base + int64(e.Relative)
+	scan := ScanHeaders(f, pos, s.Size())
+	defer scan.Close()
+	for {
+		h, _, _, ok, err := scan.Next()
+		if err != nil || !ok {
+			return true, err
+		}
+		if h.LastOffset() >= offset {
+			return h.BaseOffset() > offset || h.MaxTimestamp() < e.Timestamp, nil
+		}
 	}
 }

@@ -109,6 +109,40 @@ func TestStartAfterAPeriodicSync(t *testing.T) {
 	})
 }
 
+// A power failure can leave the last entry of the time index with only a part of its offset.
+func TestTornTimeEntry(t *testing.T) {
+	const newest = 0x10105 // the first offset with the largest timestamp
+	f := func(name string, lostBytes int, resumePoint bool) {
+		t.Helper()
+		fsys := memfs.New()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		add := func(from, batches kafka.Offset, ms int64) {
+			for i := range batches {
+				b := recordtest.Batch(t, recordtest.Plain(), ms, strings.Repeat("v", 1000))
+				b.SetBaseOffset(from + i)
+				appendClean(t, l, b, record.Replica)
+			}
+		}
+		add(0, 100, 1000)
+		add(0x10001, 100, 1000) // compaction has left a gap
+		must(t, syncPeriodically(d, time.UnixMilli(0)))
+		add(newest, 20, 5000)
+		must(t, l.view.Load().active().WriteIndexes(), d.Abandon())
+		edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix), func(b []byte) []byte { clear(b[len(b)-lostBytes:]); return b })
+		if !resumePoint {
+			must(t, fsys.Remove("d/f-0/"+logfile.ResumeFile))
+		}
+		_, l, _ = reopen(t, fsys, DefaultConfig())
+		if s, err := l.view.Load().active().Summary(); err != nil || s.MaxTimestampOffset != newest {
+			t.Errorf("%s, resume point %v: %+v, %v", name, resumePoint, s, err)
+		}
+	}
+	for _, resumePoint := range []bool{true, false} {
+		f("an older batch", 4, resumePoint)
+		f("a gap", 2, resumePoint)
+	}
+}
+
 func TestOnlyWrittenLogsAreSynced(t *testing.T) {
 	fsys := memfs.New()
 	d, l := faultLog(t, fsys, DefaultConfig())
