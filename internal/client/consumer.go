@@ -123,10 +123,8 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	}
 	var requests context.Context
 	requests, c.abort = context.WithCancelCause(context.Background())
-	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c, &c.budget), kgo.WithDecompressor(&c.budget))
-	if usual := conf.RetryBackoff(); usual != nil {
-		opts = append(opts, kgo.RetryBackoffFn(c.budget.backoff(usual)))
-	}
+	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c, &c.budget), kgo.WithDecompressor(&c.budget),
+		kgo.RetryBackoffFn(c.budget.Backoff(conf.RetryBackoff())))
 	if c.Client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fail(err)
 	}

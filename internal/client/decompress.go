@@ -35,7 +35,10 @@ var ErrOverBudget = errors.New("the round has enough records")
 
 // Budget bounds the sum of many batches, because franz-go decompresses whole responses, from all
 // brokers at once. It is safe for concurrent use.
-type Budget struct{ used atomic.Int64 }
+type Budget struct {
+	used    atomic.Int64
+	refused atomic.Bool // a batch has been refused since the last backoff
+}
 
 // Reset starts a new round, in which some bytes are used already.
 func (b *Budget) Reset(used int64) { b.used.Store(used) }
@@ -53,7 +56,7 @@ func (b *Budget) Decompress(share int64, src []byte, c kgo.CompressionCodecType)
 	if c == kgo.CodecNone {
 		return src, nil
 	}
-	if b.used.Load() > share {
+	if b.refuse(share) {
 		return nil, ErrOverBudget
 	}
 	limit := record.MaxHeld()
@@ -61,7 +64,7 @@ func (b *Budget) Decompress(share int64, src []byte, c kgo.CompressionCodecType)
 	if errors.Is(err, codec.ErrTooLarge) {
 		largeBatch.Lock()
 		defer largeBatch.Unlock()
-		if b.used.Load() > share {
+		if b.refuse(share) {
 			return nil, ErrOverBudget
 		}
 		out, err = decompressLarge(src, c, limit)
@@ -76,34 +79,37 @@ func (b *Budget) Decompress(share int64, src []byte, c kgo.CompressionCodecType)
 	return out, err
 }
 
-// largeBatch lets one goroutine at a time decompress a large batch. The next one then sees its
-// size in the Budget.
-var largeBatch sync.Mutex
-
-// pollBudget is the decompressor of a Consumer. A round lasts from one poll to the next.
-type pollBudget struct {
-	Budget
-	refused atomic.Bool // a batch has been refused since the last backoff
-}
-
-// Decompress implements kgo.Decompressor. The records of two rounds are in memory at a time.
-func (b *pollBudget) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
-	out, err := b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
-	if errors.Is(err, ErrOverBudget) {
+// refuse reports whether the round has used up its share, and notes that for Backoff.
+func (b *Budget) refuse(share int64) bool {
+	over := b.used.Load() > share
+	if over {
 		b.refused.Store(true)
 	}
-	return out, err
+	return over
 }
 
-// backoff omits the pause after ErrOverBudget, which franz-go takes for a failed fetch. The next
-// fetch still waits for a poll. At worst, another request uses up the omission and retries early.
-func (b *pollBudget) backoff(usual func(int) time.Duration) func(int) time.Duration {
+// Backoff returns the kgo.RetryBackoffFn for a consumer with this budget. It omits the pause after
+// ErrOverBudget, which franz-go takes for a failed fetch. The next fetch still waits for a poll. At
+// worst, another request uses up the omission and retries early.
+func (b *Budget) Backoff(usual func(int) time.Duration) func(int) time.Duration {
 	return func(failures int) time.Duration {
 		if b.refused.Swap(false) {
 			return 0
 		}
 		return usual(failures)
 	}
+}
+
+// largeBatch lets one goroutine at a time decompress a large batch. The next one then sees its
+// size in the Budget.
+var largeBatch sync.Mutex
+
+// pollBudget is the decompressor of a Consumer. A round lasts from one poll to the next.
+type pollBudget struct{ Budget }
+
+// Decompress implements kgo.Decompressor. The records of two rounds are in memory at a time.
+func (b *pollBudget) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
+	return b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
 }
 
 // responseBudget is the decompressor for one round of a response to a ShareConsumer.

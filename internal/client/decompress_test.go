@@ -28,7 +28,7 @@ func TestBudget(t *testing.T) {
 			if _, err := b.Decompress(src, kgo.CompressionCodecType(c)); !errors.Is(err, ErrOverBudget) {
 				t.Errorf("%v: the second batch gives %v", c, err)
 			}
-			backoff := b.backoff(func(int) time.Duration { return time.Second })
+			backoff := b.Backoff(func(int) time.Duration { return time.Second })
 			if first, second := backoff(1), backoff(1); first != 0 || second != time.Second {
 				t.Errorf("%v: the pauses after a refusal are %v and %v", c, first, second)
 			}

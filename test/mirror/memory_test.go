@@ -70,6 +70,24 @@ func TestMemory(t *testing.T) {
 	})
 }
 
+// A batch that is over the budget is fetched again without the pause for a failed fetch. That pause
+// would outlast this test.
+func TestNoPauseOverBudget(t *testing.T) {
+	t.Parallel()
+	b := newBed(t, atLeastOnce, 1, "B.producer.buffer.memory=1048576", "A.consumer.retry.backoff.ms=3600000", "emit.heartbeats.enabled=false")
+	b.a.createTopic(orders, partitions)
+	producer, err := b.a.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	must.Succeed(t, err)
+	defer producer.Close()
+	for i := range int32(4 * partitions) {
+		r := &kgo.Record{Topic: orders, Partition: i % partitions, Key: fmt.Append(nil, i), Value: make([]byte, 300<<10)}
+		must.Succeed(t, producer.ProduceSync(t.Context(), r).FirstErr())
+	}
+	l := b.link(b.a, orders, b.b, "A."+orders)
+	b.startMirror()
+	l.verify()
+}
+
 // procValue returns the number after a label in one of the kernel's files about a process.
 func procValue(t *testing.T, n peer.Node, file, label string) (value int64) {
 	t.Helper()

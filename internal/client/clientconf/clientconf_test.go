@@ -137,3 +137,19 @@ func TestLargestValues(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryBackoff(t *testing.T) {
+	f := func(ms string, first, tenth time.Duration) {
+		t.Helper()
+		c, err := New(Consumer, map[string]string{"bootstrap.servers": "h:1", "retry.backoff.ms": ms})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if pause := c.RetryBackoff(); pause == nil || pause(1) != first || pause(10) != tenth {
+			t.Errorf("retry.backoff.ms=%s doesn't give pauses from %v to %v", ms, first, tenth)
+		}
+	}
+	f("100", 100*time.Millisecond, time.Second)
+	f("2000", 2*time.Second, 2*time.Second)
+	f("0", 10*time.Millisecond, time.Second)
+}

@@ -79,9 +79,7 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 	if d := c.Duration("request.timeout.ms"); d > 0 {
 		opts = append(opts, kgo.RequestTimeoutOverhead(min(max(d, 100*time.Millisecond), 15*time.Minute)))
 	}
-	if pause := c.RetryBackoff(); pause != nil {
-		opts = append(opts, kgo.RetryBackoffFn(pause))
-	}
+	opts = append(opts, kgo.RetryBackoffFn(c.RetryBackoff()))
 	secured, err := c.security()
 	if _, described := err.(*config.Error); err != nil && !described {
 		err = configError("%v", err)
@@ -89,11 +87,11 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 	return append(opts, secured...), err
 }
 
-// RetryBackoff returns the pause after n failures in a row, or nil for franz-go's default.
+// RetryBackoff returns the pause after n failures in a row.
 func (c *Config) RetryBackoff() func(n int) time.Duration {
 	lo, hi := c.Duration("retry.backoff.ms"), c.Duration("retry.backoff.max.ms")
 	if lo <= 0 {
-		return nil
+		lo = 10 * time.Millisecond // like the admin client's own retries; none would be a busy loop
 	}
 	b := backoff.Backoff{First: lo, Max: max(hi, lo)}
 	return func(n int) time.Duration { return b.Pause(n - 1) }

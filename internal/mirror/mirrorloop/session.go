@@ -98,7 +98,7 @@ func (s *session) open(ctx context.Context) error {
 	s.budget = newBudget(conf, s.producer.conf)
 	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}),
-		kgo.WithDecompressor(s.budget))
+		kgo.WithDecompressor(s.budget), kgo.RetryBackoffFn(s.budget.decompressed.Backoff(conf.RetryBackoff())))
 	if err == nil {
 		s.announceTopics(ctx)
 	}
