@@ -59,6 +59,8 @@ func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.Res
 
 func (a *Agent) restoreCommand(c *standby.Command) (standby.Outcome, error) {
 	out, err := a.send(&standby.Command{Restore: c})
+	// Every controller that knows the command sets Sender. Its check only guards against a nil
+	// pointer from the network.
 	if errors.Is(err, standby.ErrUnsupported) || (err == nil && out.Sender == nil) {
 		err = fmt.Errorf("the active controller %w", standby.ErrCannotRestore)
 	}
