@@ -147,3 +147,20 @@ func TestGuidesStandAlone(t *testing.T) {
 		}
 	}
 }
+
+// TestUpgradeMentionsOlderReleases tests that no link into the upgrade's steps leads past the
+// pointer for older releases, whose nodes can't share a cluster with this one.
+func TestUpgradeMentionsOlderReleases(t *testing.T) {
+	all := pages(t)
+	_, first, _ := strings.Cut(all["docs/operations/maintenance/upgrade.md"], "\n## 1. ")
+	first, _, _ = strings.Cut(first, "\n## ")
+	if !strings.Contains(first, "(#from-a-release-before-") {
+		t.Error("step 1 of the upgrade must link to the section for older releases")
+	}
+	toStep := regexp.MustCompile(`upgrade\.md#(\d+)-`)
+	for name, text := range all {
+		if m := toStep.FindStringSubmatch(text); m != nil && m[1] != "1" {
+			t.Errorf("%s enters an upgrade at step %s; link to step 1 first", name, m[1])
+		}
+	}
+}
