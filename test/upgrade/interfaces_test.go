@@ -3,6 +3,7 @@ package upgrade
 import (
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,7 +15,8 @@ import (
 )
 
 // TestInterfaces looks for each tool, command, option, config key, route and metric of the last
-// release. One may only be gone if the changelog's newest section lists it under "Removed".
+// release, and for the runbooks to which its alert rules link. One may only be gone if the
+// changelog's newest section lists it under "Removed".
 func TestInterfaces(t *testing.T) {
 	name := "highwater-" + peer.LastRelease
 	n := start(t, fixture.Unpack(t, name))
@@ -110,6 +112,9 @@ func (n *node) offers(t *testing.T, line []string) bool {
 		return word(n.help(append(slices.Clone(line[1:last]), "--help")...), line[last])
 	case "key":
 		return strings.Contains(string(fixture.Read(t, "../docs/reference/config.md")), "| `"+line[1]+"` |")
+	case "runbook": // a released runbook_url points at the branch main
+		_, err := os.Stat(fixture.Path("../" + line[1]))
+		return err == nil
 	case "route":
 		return n.get(t, line[1]) != ""
 	case "metric":
