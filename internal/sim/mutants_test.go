@@ -262,7 +262,7 @@ var raftMutants = []mutantOf[func(*RaftConfig)]{
 		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
-		{"log/storage/recover.go", `:= !p.below && p.next >= l.recoveryPoint`, `:= !p.below`},
+		{"log/recovery/end.go", ` || b.Offset < l.RecoveryPoint`, ``},
 		{"maintenance/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 

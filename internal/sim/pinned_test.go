@@ -61,7 +61,7 @@ func mutantSeeds() []mutantSeed {
 		{quorum(nil), 1798703048, "FetchesAroundPause", "a fetch before a long pause and one after it are no majority",
 			mutant.Edit{"quorum/raft/leader.go", `!now.Before(l.checkQuorumAt); expired {`, `false; expired {`}},
 		{crowded, 1798702844, "JumpOverRecoveryPoint", "a base offset that flips beyond the recovery point, before zeros, is no unsynced tail",
-			mutant.Edit{"log/storage/recover.go", `if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset &&`, `if false &&`}},
+			mutant.Edit{"log/storage/recover_batch.go", `if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset &&`, `if false &&`}},
 		{runTears, 282, "TornEpochStart", "a leader asks again where an epoch begins, because the first answer may come from a torn replica",
 			mutant.Edit{"partition/scrub/attempt.go", `a.log.EpochAt(d.First); !readable`, `a.log.EpochAt(d.End - 1); !readable`}},
 

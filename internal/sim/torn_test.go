@@ -327,7 +327,7 @@ var tornMutants = []smallMutant{
 	{"TornRangeWaits", "a torn range is given up without an operator", mutant.Edit{"partition/repair/loss.go", `q.d.Kind != Corrupt &&`, `q.d.Kind > Torn &&`}, runTears},
 	{"TornVoterVotes", "a voter with a torn log supports only the best log", mutant.Edit{"quorum/raft/torn.go", `if r.torn == nil {`, `if true {`}, tornQuorums["Holder"]},
 	{"TornVoterTrustsOne", "a voter with a torn log waits for all others", mutant.Edit{"quorum/raft/torn.go", `(!heard || compare`, `(heard && compare`}, tornQuorums["Holder"]},
-	{"TornAboveRecoveryPoint", "the recovery point of the metadata log is behind its syncs", mutant.Edit{"log/storage/recover.go", `case l.whole:`, `case false:`}, tornQuorums["Holder"]},
+	{"TornAboveRecoveryPoint", "the recovery point of the metadata log is behind its syncs", mutant.Edit{"log/recovery/end.go", `case l.Metadata && !provenUnsynced:`, `case false && provenUnsynced:`}, tornQuorums["Holder"]},
 }
 
 const tornFile = "log/storage/torn.go"

@@ -419,7 +419,7 @@ func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 
 func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	// The metadata log's owner would take that error for damage, and set the link aside.
-	if err := d.checkLink(l.path); err != nil && !o.whole {
+	if err := d.checkLink(l.path); err != nil && !o.metadata {
 		return Recovery{}, err
 	}
 	l.mu.Lock()
@@ -452,13 +452,13 @@ const LowerCountAdvice = "and lower the count in the file's second line by one"
 func (l *opening) wayOut(err error, c *logfile.CorruptError) error {
 	var version *logfile.VersionError
 	switch {
-	case strings.HasSuffix(c.File, logfile.LogSuffix) && l.whole:
+	case strings.HasSuffix(c.File, logfile.LogSuffix) && l.metadata:
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too, and %s/%s says that it was synced",
 			err, l.dir.path, logfile.RecoveryPointsFile)
 	case strings.HasSuffix(c.File, logfile.LogSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. The replica is copied again once another one leads. "+
 			"Or restore the file. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.dir.path, logfile.RecoveryPointsFile, LowerCountAdvice)
-	case l.whole:
+	case l.metadata:
 		return err
 	case errors.As(err, &version):
 		return fmt.Errorf("%w. A later version wrote the file. Start that version", err)
@@ -536,7 +536,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 		}
 	}
 	synced := d.checkpoints.RecoveryPoint(p)
-	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
+	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, metadata: true})
 	if err == nil && l.TopicID().IsZero() {
 		err = l.SetTopicID(id)
 	}

@@ -116,7 +116,7 @@ func TestListMutants(t *testing.T) {
 		m("TruncateListed", "a truncation writes the list", "list.go", `return false, t.write()`, `return false, nil`),
 		m("RestartListed", "an emptied log has no list", "truncate.go", `, l.list.remove(),`, `,`),
 		m("RollWithoutHistory", "the first roll records where the log began", "append.go", `len(v.segments) == 1`, `false`),
-		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover.go", `early && l.hasList &&`, `false &&`),
+		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover_end.go", `= l.hasList &&`, `= false &&`),
 	}, func(_ string, seed uint64) error {
 		return errors.Join(listOrder(t, seed), unlistedLoss(t, seed), firstRollLoss(t))
 	})

@@ -12,9 +12,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/log/producer"
+	"github.com/highwater/highwater/internal/log/recovery"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -24,12 +23,11 @@ import (
 // the producer snapshot at the end. The name of that snapshot is the log end offset. Whatever is
 // missing of these files, or of the indexes, is rebuilt from the log. See also short.go.
 //
-// After an unclean shutdown, everything above the recovery point is read (resume.go). The log is
-// truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
-// the previous one. The segments after that are dropped. Indexes and producer state are rebuilt.
-// Segments below the recovery point are trusted at first, and verified when they are first read
-// (segment.unverified). torn.go has the exception for the last batches that were synced. What
-// recovery keeps above the recovery point may still not be on the disk; see inherited.go.
+// After an unclean shutdown, everything above the recovery point is read (resume.go) and checked
+// (recover_batch.go). Package recovery decides where the log ends (recover_end.go). Indexes and
+// producer state are rebuilt. Segments below the recovery point are trusted at first, and verified
+// when they are first read (segment.unverified). What recovery keeps above the recovery point may
+// still not be on the disk; see inherited.go.
 
 // openOptions contains what is already known about a log before it is opened.
 type openOptions struct {
@@ -42,9 +40,7 @@ type openOptions struct {
 	highWatermark kafka.Offset
 	now           time.Time
 	entries       []fs.DirEntry // directory entries; nil if not listed yet
-	// whole is set if segments are read from the start. It is set for the metadata log, where every
-	// batch matters.
-	whole bool
+	metadata      bool          // it is the metadata log; see recovery.Log
 }
 
 // opening is a Log that is being opened. It isn't shared with other goroutines yet.
@@ -76,7 +72,7 @@ func (l *opening) open() error {
 	if err := l.loadFiles(files); err != nil {
 		return err
 	}
-	if l.whole {
+	if l.metadata {
 		l.crashed = !l.closedAtRecoveryPoint()
 	}
 	if err := l.findLosses(files); err != nil {
@@ -112,7 +108,7 @@ func (l *opening) open() error {
 	if end > l.recovery.Load() {
 		l.noteWritten(l.now)
 	}
-	if l.whole {
+	if l.metadata {
 		return l.forgetCloseLocked()
 	}
 	return nil
@@ -168,7 +164,7 @@ func (l *opening) settleEnd(names []string) (kafka.Offset, error) {
 	if err := l.markMissingEnd(names, end); err != nil {
 		return 0, err
 	}
-	if l.whole {
+	if l.metadata {
 		l.tears.keepOnly(func(offset kafka.Offset) bool { return offset == end })
 	}
 	active := l.segments[len(l.segments)-1]
@@ -462,42 +458,6 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	return l.segments[len(l.segments)-1].Next(), nil
 }
 
-// recoverUnsynced recovers segment i, which may have unsynced batches. The log ends with it if it
-// has a bad tail, or if a hole follows it.
-func (l *opening) recoverUnsynced(i int) (endsLog bool, _ error) {
-	s, later := l.segments[i], l.segments[i+1:]
-	if standsInForLoss := s.Size() == 0 && s.Damages() != nil; standsInForLoss {
-		return false, nil
-	}
-	if emptyActive := len(later) == 0 && s.Size() == 0 && !s.HasTxnIndex(); emptyActive {
-		l.found.Recovered++
-		if err := s.RecoverEmpty(); err != nil {
-			return false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
-		}
-		return true, nil
-	}
-	tailBytes, zeros, err := l.recoverSegment(i, false)
-	if err != nil {
-		return false, err
-	}
-	hole := false
-	if tailBytes == 0 && len(later) > 0 {
-		if hole, err = l.checkGapAfter(s, later); err != nil {
-			return false, err
-		}
-	}
-	if tailBytes == 0 && !hole {
-		return false, nil
-	}
-	nextContinues := len(later) > 0 && s.Next() == later[0].Base
-	if zeros && nextContinues {
-		// The file was preallocated. It was truncated when the segment rolled, but a power failure
-		// undid that.
-		return false, s.TruncateTail()
-	}
-	return true, l.endWith(i, tailBytes, zeros, hole)
-}
-
 // checkSynced restores the indexes of the first segments, whose batches need no recovery.
 func (l *opening) checkSynced(segments []*segment.Segment) error {
 	for _, s := range segments {
@@ -509,7 +469,7 @@ func (l *opening) checkSynced(segments []*segment.Segment) error {
 	for i, s := range segments {
 		if err := s.CheckTxnIndex(); err != nil {
 			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
-			if _, _, err := l.recoverSegment(i, true); err != nil {
+			if _, err := l.recoverSegment(i, indexesOnly); err != nil {
 				return err
 			}
 		}
@@ -517,173 +477,75 @@ func (l *opening) checkSynced(segments []*segment.Segment) error {
 	return nil
 }
 
-// checkGapAfter reports whether the log must end at a gap between s and the later segments. If
-// records are lost there and the log goes on, it marks them as missing.
-func (l *opening) checkGapAfter(s *segment.Segment, later []*segment.Segment) (hole bool, _ error) {
-	// A power failure can preserve a segment but lose the end of the previous one, exactly at a
-	// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
-	// compacted.
-	next := later[0].Base
-	early := s.Next() < next && next-s.Next() < hugeGap
-	own := early && l.hasList && next > l.list.synced // see list.go
-	unexplained := early && next > l.recoveryPoint && l.neverCleaned(s, next)
-	lost := unexplained && (own || s.Contiguous())
-	hole = lost && s.Next() >= l.recoveryPoint && !l.goesOnAfterGap(later)
-	lacksRecords := lost || own
-	if lacksRecords && !hole && l.isReplica() {
-		s.Expect(logfile.ListedSegment{Size: -1})
-		if err := l.scanAtStart(s); err != nil {
-			return false, err
-		}
-	}
-	return hole, nil
+// reading says how recoverSegment reads a segment.
+type reading int8
+
+const (
+	unsyncedPart reading = iota // from the recovery point on, if possible; see resume.go
+	wholeSegment                // from its start
+	// indexesOnly is for a segment below the recovery point. Its indexes are replaced atomically,
+	// because the next start trusts them.
+	indexesOnly
+)
+
+// tail is the rest of a segment's file after its intact batches.
+type tail struct {
+	kind  recovery.Tail
+	bytes int64
 }
 
-// endWith ends the log after the intact batches of segment i. Later segments are set aside,
-// unless they are all empty.
-func (l *opening) endWith(i int, tailBytes int64, zeros, hole bool) error {
-	s, gone := l.segments[i], l.segments[i+1:]
-	followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
-	if tailBytes > 0 && !zeros {
-		if err := l.keepTail(s, followed); err != nil {
-			return err
-		}
-	}
-	l.found.TruncatedTo = s.Next()
-	l.found.TruncatedBytes += tailBytes
-	l.found.DroppedSegments = len(gone)
-	if hole {
-		missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
-		names, err := l.setAsideLocked(gone)
-		if err != nil {
-			return err
-		}
-		l.found.note("log has a gap; ending it there and setting aside the segments after it",
-			"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.Next(),
-			"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
-	} else if followed {
-		// A power failure can damage a batch and preserve later ones, but so can a single bad
-		// sector. In that case the later segments are the only copy.
-		names, err := l.setAsideLocked(gone)
-		if err != nil {
-			return err
-		}
-		l.found.note("log has a damaged batch; ending it there and setting aside the segments after it",
-			"end", s.Next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
-	} else if len(gone) > 0 {
-		if err := l.removeSegmentsLocked(gone, l.now); err != nil {
-			return err
-		}
-	}
-	// Cut last. Until then, the bad batch shows the next recovery where the log ends.
-	if tailBytes > 0 {
-		if err := s.TruncateTail(); err != nil {
-			return err
-		}
-	}
-	l.segments = l.segments[: i+1 : i+1]
-	return nil
-}
-
-// goesOnAfterGap reports whether the log keeps the segments after a gap in its unsynced records, as
-// in Kafka. With other replicas it ends at the gap, so that it doesn't look longer than a whole
-// copy. It also does if a transaction is open there, because the gap may have had its abort marker.
-// A log must not end with the gap either, or consumers could never reach its end.
-func (l *opening) goesOnAfterGap(later []*segment.Segment) bool {
-	inTransaction := func(p *producer.Producer) bool { return p.TxnFirstOffset >= 0 }
-	return l.isReplica() && l.config.Load().OnlyReplica && !slices.ContainsFunc(l.producers.Sorted(), inTransaction) && beginIntact(later)
-}
-
-// beginIntact reports whether the first bytes in some segments are an intact batch.
-func beginIntact(segments []*segment.Segment) (intact bool) {
-	i := slices.IndexFunc(segments, func(s *segment.Segment) bool { return s.Size() > 0 })
-	if i < 0 {
-		return false
-	}
-	err := segments[i].EachBatch(0, func(b record.Batch) (bool, error) {
-		intact = b.Check() == nil
-		return false, nil
-	})
-	return intact || logfile.UnlessCorrupt(err) != nil // recovery will report an I/O error
-}
-
-// neverCleaned reports whether the segment s, which ends before next, was never changed by a
-// cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
-// interrupted before that, the old segments still exist as .deleted.
-//
-// A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
-// checkpoints were lost, and any of its segments may have been cleaned, whatever its policy is now.
-func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
-	if !l.listed.Load() {
-		return false
-	}
-	cleaned := l.cleaned.Load()
-	if cleaned < 0 && !l.config.Load().Compact {
-		return true
-	}
-	return s.Base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
-}
-
-// recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
-// possible (resume), it starts at the recovery point. It returns the number of bytes that the
-// caller must truncate from the file, and whether they are all zeros from a preallocated file.
-//
-// A bad batch below the recovery point is damage, because truncating it would also lose
-// everything after it. Recovery goes on after the damage, except in the metadata log.
-//
-// below is set if the entire segment is below the recovery
-// point. In that case only the indexes are rebuilt. They are replaced atomically because the next
-// start trusts them.
-func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool, err error) {
-	s := l.segments[i]
+// recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. It
+// returns the tail, which is still in the file. It goes on after damage that a repair can handle.
+func (l *opening) recoverSegment(i int, how reading) (tail, error) {
+	s, below := l.segments[i], how == indexesOnly
 	l.found.Recovered++
 	size := s.Size()
 	s.SetEnd(s.Base+math.MaxInt32+1, size) // the actual end isn't known yet
 	synced, err := l.syncedAborts(i)
 	if err != nil {
-		return 0, false, err
+		return tail{}, err
 	}
 	var from recoveryStart
 	resumed := false
-	// A smaller segment has no index entry to start from.
-	if !below && !l.whole && s.Damages() == nil && l.recoveryPoint > s.Base && size > int64(l.config.Load().IndexIntervalBytes) {
+	hasIndexEntry := size > int64(l.config.Load().IndexIntervalBytes)
+	if how == unsyncedPart && s.Damages() == nil && l.recoveryPoint > s.Base && hasIndexEntry {
 		if from, resumed, err = l.resume(i); err != nil {
-			return 0, false, err
+			return tail{}, err
 		}
 	}
 	if !resumed {
 		if from, err = l.startWhole(i, below); err != nil {
-			return 0, false, err
+			return tail{}, err
 		}
 	}
 	known := from.ps.End
 	from.synced = synced
-	tailBytes, zeros, err = l.recoverFrom(s, from, below)
+	rest, err := l.recoverFrom(s, from, below)
 	if l.Health().repairable(err) && l.scanned != s {
 		if err = l.scanAtStart(s); err == nil {
 			err = l.explainTear(i)
 		}
 		if err == nil {
-			return l.recoverSegment(i, below)
+			return l.recoverSegment(i, how)
 		}
 	}
 	if err != nil {
-		return 0, false, err
+		return tail{}, err
 	}
 	if resumed && s.Next() < known {
 		// The file is shorter than when it was last synced, so records that the snapshot covers are
 		// missing.
 		s.SetEnd(s.Base, s.Size())
-		whole := l.whole
-		l.whole = true
-		again, _, err := l.recoverSegment(i, false)
-		l.whole = whole
-		return tailBytes + again, zeros && again == 0, err
+		earlier, err := l.recoverSegment(i, wholeSegment)
+		if earlier.bytes > 0 {
+			rest = tail{recovery.OtherBytes, earlier.bytes + rest.bytes}
+		}
+		return rest, err
 	}
 	s.Recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers, l.fromSaved = from.ps, from.saved
-	return tailBytes, zeros, l.snapshots.takeLocked(l.producers)
+	return rest, l.snapshots.takeLocked(l.producers)
 }
 
 // recoveryPass reads one segment for recoverSegment.
@@ -693,16 +555,16 @@ type recoveryPass struct {
 	f             vfs.File
 	size          int64             // of the file
 	syncedTo      int64             // the position after the last batch below the recovery point
-	below         bool              // see recoverSegment
+	below         bool              // see indexesOnly
 	known         kafka.Offset      // the producer state already includes the batches below it
 	epoch         kafka.LeaderEpoch // of the last intact batch whose epoch isn't doubted
 }
 
 // recoverFrom implements recoverSegment, starting at from.
-func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (tailBytes int64, zeros bool, err error) {
+func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (tail, error) {
 	f, err := s.File.Use()
 	if err != nil {
-		return 0, false, fmt.Errorf("recover segment: %w", err)
+		return tail{}, fmt.Errorf("recover segment: %w", err)
 	}
 	defer s.File.Release()
 	p := &recoveryPass{recoveryStart: from, s: s, f: f, size: s.Size(), syncedTo: from.pos, below: below, known: from.ps.End, epoch: kafka.NoLeaderEpoch}
@@ -710,6 +572,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	defer scan.Close()
 	reported := p.pos // the part that l.dir.recovered already includes
 	defer func() { l.dir.recovered.Add(p.pos - reported) }()
+	kind := recovery.NoTail
 	for {
 		b, pos, ok, err := scan.Next()
 		if err == nil && !ok {
@@ -718,18 +581,18 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		var facts record.Facts
 		if err == nil {
 			if needsScan := l.scanned != s && l.contradictsHistory(b); needsScan {
-				return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
+				return tail{}, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
 			}
 			facts, err = l.checkInPlace(s, f, b, pos, p.next, p.epoch)
 		}
 		if err != nil {
-			if zeros, err = l.endAtBadBatch(p, err); err != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
+			if kind, err = l.endAtBadBatch(p, err); err != nil {
+				return tail{}, fmt.Errorf("recover %s: %w", s.File.Path(), err)
 			}
 			break
 		}
 		if err := l.keepBatch(p, &facts, pos, pos+int64(len(b))); err != nil {
-			return 0, false, err
+			return tail{}, err
 		}
 		if p.pos-reported >= 1<<20 {
 			l.dir.recovered.Add(p.pos - reported)
@@ -743,12 +606,12 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	}
 	nextStartMayTrust := below || l.recoveryPoint > s.Base
 	if err := p.idx.Finish(aborted, nextStartMayTrust); err != nil {
-		return 0, false, err
+		return tail{}, err
 	}
 	if !below {
 		l.inheritTail(s, p.syncedTo)
 	}
-	return p.size - p.pos, zeros, nil
+	return tail{kind, p.size - p.pos}, nil
 }
 
 // keepBatch adds the intact batch between two positions to the indexes, the leader epoch history
@@ -774,133 +637,5 @@ func (l *opening) keepBatch(p *recoveryPass, b *record.Facts, pos, end int64) er
 		p.syncedTo = end
 	}
 	p.next, p.pos = b.LastOffset+1, end
-	return nil
-}
-
-// endAtBadBatch handles the error of the next batch. It returns nil if the segment ends before that
-// batch, and reports whether the rest of the file has only zeros that were never synced.
-func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (zeros bool, _ error) {
-	c, corrupt := errors.AsType[*logfile.CorruptError](cause)
-	if !corrupt {
-		return false, cause
-	}
-	mayEnd, err := l.mayEndBeforeBadBatch(p)
-	if err == nil && !mayEnd && l.tornTail == nil {
-		err = l.findTornTail(p)
-	}
-	switch {
-	case err != nil:
-		return false, err
-	case l.tornTail != nil && l.tornTail.from == p.pos:
-		l.found.note("truncating log before its last synced records, because they are destroyed, as after a power failure", "end", p.next, "syncedTo", l.recoveryPoint, "error", c)
-		if l.whole {
-			return false, l.tears.add(p.next)
-		}
-		return false, nil
-	case !mayEnd:
-		c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", p.next, l.recoveryPoint, c.Reason)
-		return false, cause
-	case l.whole:
-		if err := l.markDoubtfulEnd(p); err != nil {
-			return false, err
-		}
-	}
-	if zeros, err = segment.OnlyZeros(p.f, p.pos, p.size); err == nil && !zeros {
-		l.found.note("truncating log before a damaged or incomplete batch", "end", p.next, "error", c)
-	}
-	return zeros, err
-}
-
-// mayEndBeforeBadBatch reports whether recovery may truncate the segment at a corrupt batch:
-//
-//  1. It may if the batch wasn't synced.
-//  2. It may if the last file of a replica ends inside the batch, because nothing follows then.
-//  3. Any other batch is damage, and stays, unless it begins a torn tail.
-func (l *opening) mayEndBeforeBadBatch(p *recoveryPass) (bool, error) {
-	if unsynced := !p.below && p.next >= l.recoveryPoint; unsynced {
-		return true, nil
-	}
-	if isLast := p.s == l.segments[len(l.segments)-1]; isLast && l.isReplica() {
-		return p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size)
-	}
-	return false, nil
-}
-
-// checkInPlace verifies a batch, and compares its offset and leader epoch with its neighbors. The
-// batch before it ends at next, and has the given epoch.
-func (l *opening) checkInPlace(s *segment.Segment, f vfs.File, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (facts record.Facts, err error) {
-	size := s.Size()
-	if facts, err = l.checkBatch(s, b, pos, next); err != nil {
-		err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
-	} else if facts.FirstOffset > next {
-		err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
-	}
-	if err == nil && facts.FirstOffset != next && b.Magic() >= 2 {
-		err = l.checkMoved(s, pos, next, &facts)
-	}
-	if err == nil && facts.LeaderEpoch > epoch {
-		err = l.checkRaised(f, pos, size, epoch, &facts)
-	}
-	if err == nil && facts.LeaderEpoch >= 0 && facts.LeaderEpoch < epoch {
-		err = l.checkFallen(s, f, pos, size, epoch, &facts)
-	}
-	return facts, err
-}
-
-// checkBatch verifies the checksum of a batch during recovery and that its offsets continue the
-// segment.
-func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset) (record.Facts, error) {
-	if err := b.Check(); err != nil {
-		return record.Facts{}, err
-	}
-	f, err := producer.FactsOf(b, pos)
-	if err != nil {
-		return f, err
-	}
-	if f.LastOffset < f.FirstOffset || f.LastOffset < next || !s.Fits(f.LastOffset) {
-		return f, fmt.Errorf("offsets %d to %d don't follow %d in a segment that begins at %d", f.FirstOffset, f.LastOffset, next-1, s.Base)
-	}
-	return f, nil
-}
-
-// checkGap verifies the base offset of the batch from pos to end, which is above next. Compaction
-// leaves such gaps, but so does a flipped bit, because the checksum doesn't cover the base offset.
-// The following batch would then be blamed, and might seem to be above the recovery point. So a
-// batch is damaged if the following one would fit without the gap, but doesn't with it.
-func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Facts) error {
-	scan := segment.ScanHeaders(f, end, size)
-	defer scan.Close()
-	h, _, _, ok, err := scan.Next()
-	if err != nil && !errors.As(err, new(*logfile.CorruptError)) {
-		return err
-	}
-	if ok && h.BaseOffset() > next+b.LastOffset-b.FirstOffset && h.BaseOffset() <= b.LastOffset {
-		return logfile.CorruptAt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
-	}
-	return nil
-}
-
-// checkMoved verifies the base offset of a batch that doesn't begin at next, and may be the last of
-// its segment. It is damaged if from next on it would end exactly where the log is known to have
-// ended once, but doesn't.
-func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
-	// The border is written before a gap is appended. For a synced batch, a scan decides later.
-	// If the checkpoint was lost, any batch may be synced.
-	unsynced := l.listed.Load() && next >= l.recoveryPoint
-	if unsynced && !l.Border().Allows(border.Span{First: next, End: b.FirstOffset}) {
-		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must begin at %d", b.FirstOffset, next)
-	}
-	end := next + b.LastOffset + 1 - b.FirstOffset
-	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
-	flippedInActive := s == l.segments[len(l.segments)-1] && differsInOneBit(b.FirstOffset, next)
-	noCleanerExplainsIt := b.FirstOffset < next || !l.mayBeCleaned(next) || flippedInActive
-	syncedThere := end == l.recoveryPoint && noCleanerExplainsIt
-	if rolled || syncedThere {
-		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
-	}
-	// Damage after it would count as an unsynced tail, and end the log. So a scan must decide.
-	if end < l.recoveryPoint && l.recoveryPoint <= b.LastOffset && l.scanned != s && l.isReplica() {
-		return logfile.CorruptAt(s.File.Path(), pos, "its base offset %d leaves a gap across the recovery point", b.FirstOffset)
-	}
 	return nil
 }

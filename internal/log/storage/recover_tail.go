@@ -14,8 +14,8 @@ import (
 )
 
 // keepTail copies the tail of s to an .aside file, unless it is only an unfinished write.
-// followed is set if later segments have data.
-func (l *opening) keepTail(s *segment.Segment, followed bool) error {
+// laterData is set if later segments have data.
+func (l *opening) keepTail(s *segment.Segment, laterData bool) error {
 	f, err := s.File.Use()
 	if err != nil {
 		return err
@@ -26,7 +26,7 @@ func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 		return err
 	}
 	next, from := s.End()
-	if mayBeSynced := l.tornTail != nil || l.tears.has(next); !followed && !mayBeSynced {
+	if mayBeSynced := l.tornTail != nil || l.tears.has(next); !laterData && !mayBeSynced {
 		if at, err := s.NextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
 			return err
 		}

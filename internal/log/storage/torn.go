@@ -152,7 +152,7 @@ func (l *opening) findTornTail(p *recoveryPass) error {
 	if err != nil {
 		return err
 	}
-	if l.whole {
+	if l.metadata {
 		if ok, err := l.metadataFitsSector(p, tail); !ok {
 			return err
 		}
@@ -278,18 +278,6 @@ func (l *Log) forgetCloseLocked() error {
 	base := l.view.Load().active().Base
 	l.producers.Snapshot = min(l.producers.Snapshot, base)
 	return l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > base })
-}
-
-// markDoubtfulEnd marks the end of the metadata log before a bad batch, unless the bytes prove that
-// this batch was never synced.
-func (l *opening) markDoubtfulEnd(p *recoveryPass) error {
-	if incomplete, err := p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size); err != nil || incomplete {
-		return err
-	}
-	if unwritten, err := neverWritten(p.f, p.pos, p.size); err != nil || unwritten {
-		return err
-	}
-	return l.tears.add(p.next)
 }
 
 // neverWritten reports whether the sector with the end of an intact batch has no header after it.

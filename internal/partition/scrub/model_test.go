@@ -515,7 +515,7 @@ func TestMutants(t *testing.T) {
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "log/storage/append.go", `l.Health().resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "log/storage/scan.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "log/storage/scan.go", `p == nil || !p.AfterGap() {`, `p == nil || true {`)
-	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "log/storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
+	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "log/storage/recover_batch.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
 	add("FillThinned", "an old gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "log/storage/scan_gaps.go", `case !b.Full &&`, `case false &&`)
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "partition/repairlog/replacement.go", `w.Aborted = r.Aborted`, `_ = r`)
 	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "partition/repairlog/replacement.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
@@ -563,7 +563,7 @@ func TestMutants(t *testing.T) {
 	add("GivenUpIsCompacted", "a gap above the leader's border was given up", followerLearnsModel, "log/border/border.go", `case from.Sent &&`, `case false &&`)
 	add("ReadPassesGap", "readers wait at a gap that no cleaner has left", unexplainedGapModel, "log/storage/border.go", `!l.hasCheckpoints() ||`, `true ||`)
 	add("ScanPassesGap", "a gap above the border is damage", movedAcrossBorderModel, "log/storage/scan_gaps.go", `v.learned.unexplained = true`, ``)
-	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "log/storage/recover.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
+	add("RecoverGap", "recovery ends a log at a gap above the border", raisedInTailModel, "log/storage/recover_batch.go", `if unsynced && !l.Border()`, `if false && unsynced && !l.Border()`)
 	add("CopyUnchecked", "a segment with gaps is checked before it is copied", movedBeforeCopyModel, "log/segment/digest_check.go", `case c.listed == 0:`, `case true:`)
 	for _, m := range rareTruncations {
 		all, runs[m.Name] = append(all, m), truncationModel
