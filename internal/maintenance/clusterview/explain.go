@@ -82,7 +82,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	if shared := x.sharedAddress(id); shared != "" {
 		return []string{shared} // all other evidence may be about the wrong broker
 	}
-	lines := slices.Concat(x.strain(id, "It"), x.damage(id), x.Reports[id].uncleanable(list))
+	lines := append(x.strain(id, "It"), x.damage(id)...)
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
 	missing := x.unserved(id)
@@ -132,7 +132,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	if trend := x.trend(id, lagging); trend != "" {
 		lines = append(lines, trend)
 	}
-	return lines
+	return append(lines, x.Reports[id].uncleanable(list)...) // it is no cause of a lag
 }
 
 // absence explains a broker that is not in service, or returns "".
