@@ -65,7 +65,7 @@ func mutantSeeds() []mutantSeed {
 		{runTears, 282, "TornEpochStart", "a leader asks again where an epoch begins, because the first answer may come from a torn replica",
 			mutant.Edit{"partition/scrub/attempt.go", `a.log.EpochAt(d.First); !readable`, `a.log.EpochAt(d.End - 1); !readable`}},
 
-		{onKeptTopic((*undeletion).rounds), 1810000130, "AdoptLogWithoutID", "a new topic adopts no log that has lost the id of an old one",
+		{onKeptTopic((*undeletion).rounds), 1522, "AdoptLogWithoutID", "a new topic adopts no log that has lost the id of an old one",
 			mutant.Edit{"node/logdirs/known_topics.go", `if known && `, `if false && known && `}},
 		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",
 			mutant.Edit{"tiered/remote/stats.go", `k.served()`, `k.View`}},
