@@ -93,7 +93,8 @@ type Kept struct {
 	Cut
 }
 
-// KeptFor returns the first cut after the deletion of a topic, or nil. deleted is undelete.Topic.Epoch.
+// KeptFor returns the first cut after the deletion of a topic, or nil. deleted is
+// undelete.Topic.Epoch.
 func KeptFor(cuts []Kept, deleted kafka.LeaderEpoch) *Kept {
 	if i := slices.IndexFunc(cuts, func(c Kept) bool { return c.Epoch > deleted }); i >= 0 {
 		return &cuts[i]

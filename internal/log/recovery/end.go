@@ -96,7 +96,8 @@ type Gap struct {
 	// NeverCleaned is set if the cleaner's checkpoint proves that no cleaner has made the gap, and
 	// the list or the segment's batches confirm it. It only counts above the recovery point.
 	NeverCleaned bool
-	// InTransaction is set if a transaction is open at the gap, which may have had its abort marker.
+	// InTransaction is set if a transaction is open at the gap, which may have had its abort
+	// marker.
 	InTransaction bool
 	// IntactFollows is set if the next bytes of the log are an intact batch.
 	IntactFollows bool
