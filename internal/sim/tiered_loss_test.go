@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
@@ -126,9 +127,16 @@ func (m *tiering) giveUpLost() {
 	m.producePlain(12) // a follower must find an upload before it replaces one
 }
 
+// hasLocally is false for the empty segment that stands in for records until they are copied back.
 func (m *tiering) hasLocally(n *raftNode, b *linkedBatch) bool {
 	r := n.tiered()
-	return r != nil && slices.Contains(m.last(r.Log()).from(r.Log().LocalStartOffset()), b)
+	if r == nil {
+		return false
+	}
+	standsIn := func(d segment.Damage) bool {
+		return d.From == d.To && d.First <= b.BaseOffset() && b.BaseOffset() < d.End
+	}
+	return slices.Contains(m.last(r.Log()).from(r.Log().LocalStartOffset()), b) && !slices.ContainsFunc(r.Log().Damage(), standsIn)
 }
 
 func (m *tiering) findings(n *raftNode) tieredmsg.Findings {
