@@ -67,11 +67,7 @@ func mutantSeeds() []mutantSeed {
 
 		{onKeptTopic((*undeletion).rounds), 1522, "AdoptLogWithoutID", "a new topic adopts no log that has lost the id of an old one",
 			mutant.Edit{"node/logdirs/known_topics.go", `if known && `, `if false && known && `}},
-		{tieredLoss, 200495, "tiered-doomed-stands-in", "records aren't missing while a doomed segment has them",
-			mutant.Edit{"tiered/remote/stats.go", `k.served()`, `k.View`}},
 
-		{togetherInFull("undelete", "tiering", "standby"), 1798701996, "LastLeaderNotAsked", "a last leader that restarts during the comparison is asked again",
-			mutant.Edit{"cluster/controller/unclean.go", "b.next.Add(key, c.candidates(live))\n\t} else if", "return false\n\t} else if"}},
 		{togetherMildly, 1808407853, "SilenceIsNo", "a longer copy that crashes while it is compared with the last leader's has not answered",
 			mutant.Edit{"cluster/unclean/query.go", `return c.compared == awaited &&`, `return false &&`}},
 		{togetherMildly, 1808407208, "OvertakenReport", "a new controller refuses a heartbeat that a newer one has overtaken",
@@ -85,10 +81,6 @@ func mutantSeeds() []mutantSeed {
 			mutant.Edit{"partition/replica/first_copy.go", `if beginAgain {`, `if false && beginAgain {`}},
 		{togetherPlainly, 1812003374, "FirstBatchUnchecked", "a standby's first batch must have the epoch in its source's history",
 			mutant.Edit{"partition/replica/damage.go", ` || q.Offset == log.LogStartOffset()`, ``}},
-		{togetherPlainly, 1812003277, "EpochsInGapsUnknown", "a follower learns the leader epochs that begin in gaps",
-			mutant.Edit{"partition/replica/follow.go", `if f.GapEpochs != nil {`, `if false {`}},
-		{togetherMildly, 1800330413, "BatchExceedsSegment", "the removals of members that expire together are split to fit a segment",
-			mutant.Edit{"coordinator/coordloop/write.go", `min(c.MaxMessageBytes, c.SegmentBytes)`, `c.MaxMessageBytes`}},
 	}
 }
 

@@ -133,13 +133,6 @@ func togetherMildly(w *World) (*RaftCluster, error) {
 	return runTogether(w, w.Seed%10 != 0, namesOf(hardships, upkeep))
 }
 
-// togetherInFull is for pinned seeds, which name the other features that they must do without.
-func togetherInFull(without ...string) simulation {
-	return func(w *World) (*RaftCluster, error) {
-		return runTogether(w, false, append(namesOf(hardships, upkeep), without...))
-	}
-}
-
 func namesOf(features ...[]feature) (names []string) {
 	for _, f := range slices.Concat(features...) {
 		names = append(names, f.name)

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
@@ -222,10 +223,15 @@ func TestRefuseWrites(t *testing.T) {
 
 // A clean-up that is too large for one batch should be split into several, even with RefuseWrites.
 func TestSplit(t *testing.T) {
+	t.Run("message", func(t *testing.T) { testSplit(t, func(c *storage.Config) { c.MaxMessageBytes = 1000 }) })
+	t.Run("segment", func(t *testing.T) { testSplit(t, func(c *storage.Config) { c.SegmentBytes = 1000 }) })
+}
+
+func testSplit(t *testing.T, limit func(*storage.Config)) {
 	for _, below := range []BelowMinISR{Wait, RefuseWrites} {
 		w := newWorld(t)
 		w.opts.BelowMinISR = below
-		w.config.Log.MaxMessageBytes = 1000
+		limit(&w.config.Log)
 		r := w.runner(w.create())
 		var records []coordinator.Record
 		for i := range 100 {

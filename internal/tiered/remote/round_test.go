@@ -61,3 +61,29 @@ func TestMissedEpochIsTakenFromUpload(t *testing.T) {
 		t.Errorf("the log has the epochs %v, want %v", got, want)
 	}
 }
+
+// A doomed segment still serves its records, also if the one that should replace it is missing.
+func TestDoomedSegmentStandsIn(t *testing.T) {
+	history := tiered.History{Epochs: []tiered.Epoch{{}}, End: 10}
+	f := func(want int, segments ...tiered.Segment) {
+		t.Helper()
+		var catalog tiered.Catalog
+		for _, s := range segments {
+			s.Last, s.Size, s.Epochs = 9, 1, history.Epochs
+			for _, s.State = range []tiered.State{tiered.CopyStarted, tiered.CopyFinished} {
+				catalog.Apply(tiered.Record{Segment: s})
+			}
+		}
+		listing := catalog.List(tiered.Partition{})
+		for _, s := range listing.Segments {
+			s.Missing, s.Doomed = s.ID == kafka.UUID{1}, s.ID == kafka.UUID{2}
+		}
+		k := &outlook{View: tiered.NewView(listing, history), Marks: tiered.Marks{LocalStart: 10}}
+		if got := k.missing(); len(got) != want {
+			t.Errorf("%d segments: %v is missing, want %d spans", len(segments), got, want)
+		}
+	}
+	missing, doomed := tiered.Segment{ID: kafka.UUID{1}}, tiered.Segment{ID: kafka.UUID{2}}
+	f(1, missing)
+	f(0, missing, doomed)
+}

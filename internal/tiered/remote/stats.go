@@ -177,12 +177,15 @@ func (m *Manager) roundFindings(r *replica.Replica) tieredmsg.Findings {
 	return tieredmsg.Findings{}
 }
 
+// missing returns the records that are neither on this disk nor in the store.
+func (k *outlook) missing() []tiered.Span { return k.served().Unreadable(k.Start, k.LocalStart) }
+
 func (m *Manager) noteFindings(t *task) {
 	k, err := m.look(t.replica.Log())
 	if err != nil {
 		return
 	}
-	f := tieredmsg.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.served().Unreadable(k.Start, k.LocalStart))}
+	f := tieredmsg.Findings{OnlyLocal: tiered.RangesOf(k.onlyLocal()), Missing: tiered.RangesOf(k.missing())}
 	if _, leads := t.leading(); leads {
 		f.Unlisted, f.Diverged = tiered.RangesOf(k.Gaps(k.Marks)), tiered.RangesOf(k.Diverged())
 	}
