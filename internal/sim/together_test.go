@@ -121,16 +121,16 @@ func pairsOf(features []feature) (pairs []string) {
 }
 
 // together is brief in nine runs of ten. The tenth shows that a healed cluster stays calm.
-func together(w *World) (*RaftCluster, error) { return runTogether(w, w.Seed%10 != 0, nil) }
+func together(w *World) (*RaftCluster, error) { return runTogether(w, nil) }
 
 // togetherPlainly is for pinned seeds that must do without the upkeep.
 func togetherPlainly(w *World) (*RaftCluster, error) {
-	return runTogether(w, w.Seed%10 != 0, namesOf(upkeep))
+	return runTogether(w, namesOf(upkeep))
 }
 
 // togetherMildly is for pinned seeds that must also do without the hardships.
 func togetherMildly(w *World) (*RaftCluster, error) {
-	return runTogether(w, w.Seed%10 != 0, namesOf(hardships, upkeep))
+	return runTogether(w, namesOf(hardships, upkeep))
 }
 
 func namesOf(features ...[]feature) (names []string) {
@@ -141,12 +141,12 @@ func namesOf(features ...[]feature) (names []string) {
 }
 
 // runTogether has the mild faults and the checks of TestLostFiles.
-func runTogether(w *World, brief bool, without []string) (*RaftCluster, error) {
+func runTogether(w *World, without []string) (*RaftCluster, error) {
 	cfg, data := DrawOperations(w)
 	r := w.Rand("together")
 	lossKind{files: FilesConfig{Overlap: r.IntN(2) == 0}}.configure(r, &cfg, &data)
 	data.MinISR, data.Operations.ReassignEvery = 2, 0
-	cfg.Brief = brief
+	cfg.Brief = w.Seed%10 != 0
 	var drawn []feature
 	var names []string
 	for i, f := range slices.Concat(mainFeatures, otherFeatures, hardships, upkeep) {
