@@ -46,18 +46,27 @@ var (
 	javaQuotes = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
 )
 
+// javaObeysQuotes reports whether Java splits a variable itself. Kafka's scripts split the others
+// at every space.
+func javaObeysQuotes(variable string) bool { return strings.Contains(variable, "JAVA") }
+
+// javaWords splits a variable's text into options.
+func javaWords(variable, text string) []string {
+	if !javaObeysQuotes(variable) {
+		return strings.Fields(text)
+	}
+	words := javaWord.FindAllString(text, -1)
+	for i, word := range words {
+		words[i] = javaQuotes.ReplaceAllString(word, "$1$2")
+	}
+	return words
+}
+
 // JavaOptions yields each option in JavaVariables, after the variable's name.
 func JavaOptions(getenv func(string) string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for _, name := range JavaVariables {
-			words := strings.Fields(getenv(name))
-			if strings.Contains(name, "JAVA") { // Java splits these itself, and obeys quotes
-				words = javaWord.FindAllString(getenv(name), -1)
-				for i, word := range words {
-					words[i] = javaQuotes.ReplaceAllString(word, "$1$2")
-				}
-			}
-			for _, word := range words {
+			for _, word := range javaWords(name, getenv(name)) {
 				if !yield(name, strings.Trim(word, `"'`)) {
 					return
 				}

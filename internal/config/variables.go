@@ -69,18 +69,23 @@ var (
 
 // JavaOption returns the value of -Dname=value in the variables that Kafka's scripts pass to Java.
 func JavaOption(getenv func(string) string, name string) string {
-	var options []string
-	for _, variable := range readVariables {
-		options = append(options, getenv(variable))
-	}
-	return optionIn(strings.Join(options, " "), name)
+	return optionIn(getenv, name, readVariables...)
 }
 
-// optionIn returns the last value of a system property.
-func optionIn(options, name string) (value string) {
-	for option := range strings.FieldsSeq(options) {
-		if v, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-D"+name+"="); ok {
-			value = strings.Trim(v, `"'`)
+// optionIn returns the last value of a system property in some variables.
+func optionIn(getenv func(string) string, name string, variables ...string) (value string) {
+	const quotes = `"'`
+	for _, variable := range variables {
+		for _, word := range javaWords(variable, getenv(variable)) {
+			v, ok := strings.CutPrefix(strings.TrimLeft(word, quotes), "-D"+name+"=")
+			if !ok {
+				continue
+			}
+			value = v
+			// An open quote stays, because the value's first word may name something else.
+			if !javaObeysQuotes(variable) && strings.TrimRight(v, quotes) != v {
+				value = strings.Trim(v, quotes)
+			}
 		}
 	}
 	return value
@@ -104,7 +109,7 @@ func (b *Broker) VariablesWithoutEffect(getenv func(string) string) (out []Varia
 		}
 	}
 	for _, name := range slices.Concat(readVariables, unreadVariables) {
-		for word := range strings.FieldsSeq(getenv(name)) {
+		for _, word := range javaWords(name, getenv(name)) {
 			option, value, _ := strings.Cut(strings.Trim(word, `"'`), "=")
 			l := optionLoss(option)
 			property, _ := strings.CutPrefix(option, "-D")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -52,7 +53,7 @@ func isAWSProperty(property string) bool {
 func MisplacedAWSOption(getenv func(string) string) string {
 	for _, name := range unreadVariables {
 		for _, p := range awsProperties {
-			if v := optionIn(getenv(name), p[1]); v != "" && v != JavaOption(getenv, p[1]) {
+			if v := optionIn(getenv, p[1], name); v != "" && v != JavaOption(getenv, p[1]) {
 				return Variable{Name: name, Option: "-D" + p[1]}.String()
 			}
 		}
@@ -63,7 +64,7 @@ func MisplacedAWSOption(getenv func(string) string) string {
 // JavaOptionFiles returns the files from which Java would read more options.
 func JavaOptionFiles(getenv func(string) string) (files []string) {
 	for _, name := range slices.Concat(readVariables, unreadVariables) {
-		for word := range strings.FieldsSeq(getenv(name)) {
+		for _, word := range javaWords(name, getenv(name)) {
 			for _, prefix := range []string{"@", "-XX:VMOptionsFile="} {
 				if file, ok := strings.CutPrefix(strings.Trim(word, `"'`), prefix); ok {
 					files = append(files, strings.Trim(file, `"'`))
@@ -72,4 +73,14 @@ func JavaOptionFiles(getenv func(string) string) (files []string) {
 		}
 	}
 	return files
+}
+
+// HasAWSOption reports whether the text of a file of Java options sets one of awsProperties.
+func HasAWSOption(text string) bool {
+	commentOrWord := regexp.MustCompile(`#.*|` + javaWord.String())
+	return slices.ContainsFunc(commentOrWord.FindAllString(text, -1), func(word string) bool {
+		option, _, _ := strings.Cut(javaQuotes.ReplaceAllString(word, "$1$2"), "=")
+		property, ok := strings.CutPrefix(strings.TrimLeft(option, `"'`), "-D")
+		return ok && isAWSProperty(property)
+	})
 }

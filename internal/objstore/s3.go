@@ -105,7 +105,10 @@ func NewS3(opt S3Options) (*S3, error) {
 
 // setEndpoint makes the clients; nil stands for AWS. It must not be called after the first request.
 func (s *S3) setEndpoint(endpoint *url.URL) error {
-	endpoint = regional(endpoint, s.opt.Region)
+	endpoint, err := s.server(endpoint)
+	if err != nil {
+		return err
+	}
 	byPath, err := s.newClient(endpoint, minio.BucketLookupPath, watchedTransport{next: s.transport})
 	if err != nil {
 		return err
@@ -119,9 +122,9 @@ func (s *S3) setEndpoint(endpoint *url.URL) error {
 	return nil
 }
 
-func (s *S3) newClient(endpoint *url.URL, style minio.BucketLookupType, next watchedTransport) (*minio.Core, error) {
-	host, transport := s.keepHost(endpoint, style, next)
-	client, err := minio.NewCore(host, &minio.Options{
+func (s *S3) newClient(endpoint *url.URL, style minio.BucketLookupType, next watchedTransport) (client *minio.Core, err error) {
+	host, transport := s.keepHost(endpoint, style, next, func() *minio.Core { return client })
+	client, err = minio.NewCore(host, &minio.Options{
 		Creds: s.credentials, Secure: endpoint.Scheme == "https", Transport: transport,
 		Region: s.opt.Region, BucketLookup: style,
 		MaxRetries: 1, // call repeats requests, also after a stall or half a response

@@ -15,10 +15,11 @@ import (
 
 // No request leaves the process.
 func TestRequestsKeepTheirHost(t *testing.T) {
+	var pathStyle *bool
 	f := func(bucket, region, endpoint, want string) {
 		t.Helper()
 		key := func() (AccessKey, error) { return AccessKey{"id", "secret", "token"}, nil }
-		opt := S3Options{Bucket: bucket, Region: region, PartSize: 8, Credentials: Reloaded("a test", key, 0)}
+		opt := S3Options{Bucket: bucket, Region: region, PartSize: 8, PathStyle: pathStyle, Credentials: Reloaded("a test", key, 0)}
 		if endpoint != "" {
 			opt.Endpoint, _ = url.Parse(endpoint)
 		}
@@ -32,12 +33,6 @@ func TestRequestsKeepTheirHost(t *testing.T) {
 		}
 		server := roundTripper(func(r *http.Request) (*http.Response, error) {
 			w := httptest.NewRecorder()
-			if r.URL.Query().Has("session") {
-				io.WriteString(w, `<CreateSessionResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Credentials><AccessKeyId>id</AccessKeyId>`+
-					"<SecretAccessKey>secret</SecretAccessKey><Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>")
-				return w.Result(), nil
-			}
-			requests++
 			signature := r.Header.Get("Authorization")
 			if r.URL.Host != want || (r.Host != "" && r.Host != want) || !strings.Contains(signature, "/"+region+"/"+service+"/") {
 				t.Errorf("%s in %s at %q: got %s with %s, want %s", bucket, region, endpoint, r.URL.Host, signature, want)
@@ -45,15 +40,30 @@ func TestRequestsKeepTheirHost(t *testing.T) {
 			if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-AWS4") {
 				t.Error("the body has signatures, which depend on the host")
 			}
-			if service == "s3" && !strings.Contains(signature, "SignedHeaders=") {
-				t.Error("the request is not signed")
+			isLogin := r.URL.Query().Has("session")
+			sign, key := signer.SignV4, AccessKey{"id", "secret", "token"}
+			if service == "s3express" {
+				sign = signer.SignV4Express
+			}
+			if service == "s3express" && !isLogin {
+				key = AccessKey{"session", "its secret", "its token"}
 			}
 			// The library signs with the present time, so only the same second can be compared.
-			again := signer.SignV4(*r.Clone(r.Context()), "id", "secret", "token", region)
+			again := sign(*r.Clone(r.Context()), key.ID, key.Secret, key.Token, region)
 			sameSecond := again.Header.Get("X-Amz-Date") == r.Header.Get("X-Amz-Date")
-			if service == "s3" && sameSecond && again.Header.Get("Authorization") != signature {
+			if sameSecond && again.Header.Get("Authorization") != signature {
 				t.Errorf("%s: the signature is for another request", want)
 			}
+			if token := r.Header.Get("X-Amz-Security-Token") + r.Header.Get("X-Amz-S3session-Token"); token != key.Token {
+				t.Errorf("%s: got the token %q, want %q", want, token, key.Token)
+			}
+			if isLogin {
+				io.WriteString(w, `<CreateSessionResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Credentials><AccessKeyId>session</AccessKeyId>`+
+					"<SecretAccessKey>its secret</SecretAccessKey><SessionToken>its token</SessionToken>"+
+					"<Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>")
+				return w.Result(), nil
+			}
+			requests++
 			io.WriteString(w, "<ListBucketResult></ListBucketResult>")
 			return w.Result(), nil
 		})
@@ -81,4 +91,22 @@ func TestRequestsKeepTheirHost(t *testing.T) {
 	f("bucket", "eu-west-1", "https://s3-accelerate.amazonaws.com", "bucket.s3-accelerate.amazonaws.com")
 	f("bucket", "us-east-2", "https://s3-fips.us-east-2.amazonaws.com", "bucket.s3-fips.us-east-2.amazonaws.com")
 	f("bucket--use1-az4--x-s3", "us-east-1", "https://s3express-use1-az4.us-east-1.amazonaws.com", "bucket--use1-az4--x-s3.s3express-use1-az4.us-east-1.amazonaws.com")
+	const directory = "bucket--apse2-az1--x-s3"
+	const zone = "s3express-apse2-az1.ap-southeast-2.amazonaws.com"
+	f(directory, "ap-southeast-2", "", directory+"."+zone)
+	for _, host := range []string{zone, "s3express-fips-apse2-az1.ap-southeast-2.amazonaws.com", "bucket.vpce-1a-b.s3.ap-southeast-2.vpce.amazonaws.com"} {
+		pathStyle = new(false)
+		f(directory, "ap-southeast-2", "https://"+host, directory+"."+host)
+		pathStyle = new(true)
+		f(directory, "ap-southeast-2", "https://"+host, host)
+	}
+}
+
+func TestDirectoryBucketNeedsItsZone(t *testing.T) {
+	for _, host := range []string{"s3express-control.us-east-1.amazonaws.com", "s3.us-east-1.amazonaws.com"} {
+		_, err := NewS3(S3Options{Bucket: "bucket--use1-az4--x-s3", Region: "us-east-1", Endpoint: &url.URL{Scheme: "https", Host: host}})
+		if err == nil || !strings.Contains(err.Error(), "https://s3express-use1-az4.us-east-1.amazonaws.com") {
+			t.Errorf("%s: got %v", host, err)
+		}
+	}
 }

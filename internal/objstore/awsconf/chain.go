@@ -218,13 +218,13 @@ func (c *Chain) fromWebIdentity() (Identity, error) {
 	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod,
 	// unless it has a web identity too. A profile that can't be read may have a role.
 	if profileFrom != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
-		p, err := loadProfile()
+		p, err := loadProfile(credentialKeys, "")
 		bothHaveRoles := arn != "" && p.WebIdentityTokenFile != ""
-		if err != nil || (p.RoleARN != "" && !bothHaveRoles) {
+		if err != nil || (hasRole(&p.SharedConfig) && !bothHaveRoles) {
 			return Identity{}, errAbsent
 		}
 	}
-	id, err := role{arn: arn, session: value("AWS_ROLE_SESSION_NAME"), region: cmp.Or(value("AWS_REGION"), c.region)}.withToken(file)
+	id, err := fromToken(file, arn, cmp.Or(value("AWS_REGION"), c.region))
 	id.Origin = "the web identity in " + fileFrom
 	if arn != "" {
 		id.Origin = "the role " + arn + ", with " + id.Origin

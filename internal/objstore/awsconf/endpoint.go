@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
@@ -36,20 +37,18 @@ func ProfileEndpoint(service string) (Endpoint, error) {
 	if isTrue(variable(ignoreVariable)) {
 		return Endpoint{}, nil
 	}
-	p, err := loadProfile()
+	p, err := loadProfile(serverKeys, service)
 	if err = cmp.Or(checkOptions(), err); err != nil {
 		return Endpoint{}, fmt.Errorf("find the endpoint of %s: %w", strings.ToUpper(service), err)
 	}
 	if p.ServicesSectionName != "" && p.Services.ServiceValues == nil {
-		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", p.Profile, p.ServicesSectionName)
+		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", p.name, p.ServicesSectionName)
 	}
-	// Other providers of S3 often advise the second form, which comes from a plug-in of AWS's CLI.
-	written := p.keys(p.Profile)
-	text := cmp.Or(uncomment(p.Services.ServiceValues[service]["endpoint_url"]), written[service+".endpoint_url"], p.BaseEndpoint)
-	if text == "" || isTrue(cmp.Or(variable(ignoreVariable), written["ignore_configured_endpoint_urls"])) {
+	text := cmp.Or(p.Services.ServiceValues[service]["endpoint_url"], p.BaseEndpoint)
+	if text == "" || (variable(ignoreVariable) == "" && aws.ToBool(p.IgnoreConfiguredEndpoints)) {
 		return Endpoint{}, nil
 	}
-	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", p.Profile)}, nil
+	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", p.name)}, nil
 }
 
 // S3Host returns AWS's server for a region. China and some other regions have domains of their own,

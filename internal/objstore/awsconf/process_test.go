@@ -19,7 +19,10 @@ func TestHangingProcessEndsWithItsChildren(t *testing.T) {
 	defer cancel()
 	ended := make(chan error)
 	go func() {
-		_, err := run(ctx, []string{"/bin/sh", "-c", `sleep 3600 > "$0" & wait`, pipe})
+		id, err := fromProcess("sleep 3600 > " + pipe + " & wait")
+		if err == nil {
+			_, err = id.fetch(ctx, nil)
+		}
 		ended <- err
 	}()
 	child, err := os.Open(pipe)
@@ -34,4 +37,19 @@ func TestHangingProcessEndsWithItsChildren(t *testing.T) {
 	if _, err := io.ReadAll(child); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestProcessGetsNoInput(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	io.WriteString(w, "input\n")
+	w.Close()
+	defer func(stdin *os.File) { os.Stdin = stdin }(os.Stdin)
+	os.Stdin = r
+	const process = `credential_process = /bin/sh "$HOME/a b/keys" $(cat)`
+	check(t, "", "[default]\n"+process, "", "process")
+	check(t, "", "[default]\nrole_arn = r\n"+process, "", "r<process")
 }

@@ -3,21 +3,18 @@ package awsconf
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"os"
-	"slices"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awsconfig "github.com/aws/aws-sdk-go-v2/config"
-)
-
-const (
-	idKey     = "aws_access_key_id"
-	secretKey = "aws_secret_access_key"
 )
 
 // The files are read again after fileRenewal, because other programs replace the keys in them. A
@@ -37,165 +34,190 @@ func namedProfile() (name, from string) {
 	return "default", ""
 }
 
-// profile is the one that applies. A default profile that nobody has named may be empty.
+// profile is the one that applies. A default profile may be empty.
 type profile struct {
 	awsconfig.SharedConfig
-	*files
+	filter
 }
 
-func loadProfile() (p profile, err error) {
+// loadProfile reads only some keys, so that a fault in the others doesn't matter.
+func loadProfile(keep *regexp.Regexp, service string) (*profile, error) {
 	name, from := namedProfile()
-	if p.files, err = checkFiles(); err != nil {
+	p := &profile{filter: filter{name: name, keep: keep, service: service, headings: map[string]bool{}}}
+	err := cmp.Or(p.addFile("AWS_CONFIG_FILE", "config"), p.addFile("AWS_SHARED_CREDENTIALS_FILE", "credentials"))
+	if err != nil || (len(p.lines) == 0 && name == "default") {
 		return p, err
 	}
-	p.SharedConfig, err = p.load(name)
-	p.Profile = name
-	written := p.keys(name)
-	noRole, _ := errors.AsType[awsconfig.CredentialRequiresARNError](err)
-	_, notFound := err.(awsconfig.SharedConfigProfileNotExistError) // unwrapped, so not of a source
-	switch {
-	case notFound && from != "":
-		return p, p.notFound(from, name)
-	case noRole.Profile == name && noRole.Type == "credential_source":
-		// The library refuses this, but it is how a named profile asks for the machine's role.
-		p.CredentialSource, p.Region, p.BaseEndpoint = written["credential_source"], written["region"], written["endpoint_url"]
-	case err != nil && !notFound:
-		return p, p.explain(name, err)
+	p.set("default") // so it is only missing if the library can't read the text
+	load := func(files []string) (err error) {
+		p.SharedConfig, err = awsconfig.LoadSharedConfigProfile(context.Background(), name, func(o *awsconfig.LoadSharedConfigOptions) {
+			o.ConfigFiles, o.CredentialsFiles = files, []string{}
+		})
+		return err
 	}
-	if err := p.checkProfile(&p.SharedConfig, false); err != nil || name != "default" || hasCredentials(&p.SharedConfig) {
-		return p, err
+	err = p.asFile(load)
+	// The library wants a role with credential_source, but alone it asks for the machine's.
+	if e, _ := errors.AsType[awsconfig.CredentialRequiresARNError](err); e.Type == "credential_source" {
+		p.set(e.Profile, "role_arn = "+absent)
+		err = p.asFile(load)
 	}
-	return p, p.checkDefault()
+	if err != nil {
+		return p, p.explain(from, err)
+	}
+	if name == "default" && !hasCredentials(&p.SharedConfig) {
+		return p, p.misspelled
+	}
+	return p, nil
 }
 
-// load lets the library read a profile. It only takes paths, so decoded text reaches it through a
-// pipe, which leaves no secret on a disk.
-func (f *files) load(name string) (awsconfig.SharedConfig, error) {
-	var writers sync.WaitGroup
-	defer writers.Wait()
-	configFiles, credentialsFiles := slices.Clone(f.config), slices.Clone(f.credentials)
-	for _, paths := range [][]string{configFiles, credentialsFiles} {
-		if len(paths) == 0 || f.decoded[paths[0]] == nil {
-			continue
-		}
-		text := f.decoded[paths[0]]
-		r, w, err := os.Pipe()
-		if err != nil {
-			return awsconfig.SharedConfig{}, err
-		}
-		defer r.Close() // ends the write if the library hasn't read
-		writers.Go(func() {
-			defer w.Close()
-			w.Write(text) // checkProfile notices if the library has missed something
-		})
-		paths[0] = fmt.Sprint("/dev/fd/", r.Fd())
+// set overrides keys of a profile, in the text for the library.
+func (f *filter) set(name string, lines ...string) {
+	f.lines = append(append(f.lines, "[profile "+name+"]"), lines...)
+}
+
+// asFile offers the text in a pipe. The library only takes paths, and a file would have secrets.
+func (f *filter) asFile(read func(files []string) error) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
 	}
-	return awsconfig.LoadSharedConfigProfile(context.Background(), name, func(o *awsconfig.LoadSharedConfigOptions) {
-		o.ConfigFiles, o.CredentialsFiles = configFiles, credentialsFiles
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer r.Close() // ends the write if the library hasn't read
+	writer.Go(func() {
+		defer w.Close()
+		io.WriteString(w, strings.Join(f.lines, "\n"))
 	})
+	return read([]string{fmt.Sprint("/dev/fd/", r.Fd())})
+}
+
+// explain adds the fix to the library's errors.
+func (f *filter) explain(from string, err error) error {
+	paths := strings.Join(f.paths, " or ")
+	notFound, isNotFound := errors.AsType[awsconfig.SharedConfigProfileNotExistError](err)
+	source, badSource := errors.AsType[awsconfig.SharedConfigAssumeRoleError](err)
+	noRole, lacksRole := errors.AsType[awsconfig.CredentialRequiresARNError](err)
+	if badSource {
+		from = "source_profile"
+	}
+	switch {
+	case notFound.Profile == "default":
+		return fmt.Errorf("%w: AWS's library can't open /dev/fd; mount /dev and /proc", errFiles)
+	case isNotFound:
+		return fmt.Errorf("%s names the profile %q, which is not in %s; its heading is [profile %[2]s] in the config file, or [%[2]s] in the credentials file",
+			from, notFound.Profile, paths)
+	case badSource:
+		return fmt.Errorf("the profile %q has no credentials, or source_profile leads back to it; name a source with credentials of its own", source.Profile)
+	case lacksRole:
+		return fmt.Errorf("the profile %q has %s, but no role_arn; remove %[2]s to use the profile's own keys, or add the role", noRole.Profile, noRole.Type)
+	}
+	return fmt.Errorf("correct the profile %q in %s: %w", f.name, paths, err)
 }
 
 func hasCredentials(p *awsconfig.SharedConfig) bool {
-	return p.Credentials.HasKeys() || usesSSO(p) || p.RoleARN+p.CredentialSource+p.CredentialProcess+p.LoginSession != ""
+	return p.Credentials.HasKeys() || usesSSO(p) || p.RoleARN+p.CredentialProcess+p.LoginSession != ""
 }
+
+func hasRole(p *awsconfig.SharedConfig) bool { return p.RoleARN != "" && p.RoleARN != absent }
 
 func usesSSO(p *awsconfig.SharedConfig) bool {
 	return p.SSOSessionName+p.SSOStartURL+p.SSOAccountID+p.SSORoleName != ""
 }
 
-// explain adds the fix to the library's errors that users meet most.
-func (f *files) explain(name string, err error) error {
-	written := f.keys(name)
-	source, badSource := errors.AsType[awsconfig.SharedConfigAssumeRoleError](err)
-	noRole, lacksRole := errors.AsType[awsconfig.CredentialRequiresARNError](err)
-	switch text := err.Error(); {
-	case badSource && source.Err != nil:
-		return f.notFound("source_profile", source.Profile)
-	case badSource && f.keys(source.Profile)["source_profile"] != "":
-		return fmt.Errorf("source_profile leads back to the profile %q; name one with credentials of its own", source.Profile)
-	case badSource:
-		return noCredentials(source.Profile)
-	case lacksRole:
-		return fmt.Errorf("the profile %q has %s, but no role_arn; add that", noRole.Profile, noRole.Type)
-	case strings.Contains(text, "partial credentials"):
-		return f.halfKey(name)
-	case strings.Contains(text, "only one credential type"):
-		return fmt.Errorf("the profile %q in %s: %w; keep one", name, f.paths(), err)
-	case written["sso_session"] != "" && f.written["sso-session "+written["sso_session"]] == nil:
-		return fmt.Errorf("the profile %q names a session, but the config file has no [sso-session %s]", name, written["sso_session"])
-	}
-	return fmt.Errorf("%w: correct %s: %w", errFiles, f.paths(), err)
-}
-
-func (f *files) notFound(from, name string) error {
-	return fmt.Errorf("%s names the profile %q, which is not in %s; its heading is [profile %[2]s] in the config file, or [%[2]s] in the credentials file",
-		from, name, f.paths())
-}
-
-func (f *files) halfKey(name string) error {
-	return fmt.Errorf("the profile %q in %s, or its source, has only one of %s and %s; write both in one file", name, f.paths(), idKey, secretKey)
-}
-
-func noCredentials(name string) error {
-	return fmt.Errorf("the profile %q has no credentials; give it keys, role_arn or credential_process, "+
-		"or credential_source = Ec2InstanceMetadata or EcsContainer for the machine's role", name)
-}
-
 // fromProfile passes over a default profile without credentials, which often has only a region.
 func (c *Chain) fromProfile() (Identity, error) {
-	p, err := loadProfile()
+	p, err := loadProfile(credentialKeys, "")
 	switch {
 	case err != nil:
 		return Identity{}, err
 	case hasCredentials(&p.SharedConfig):
-		return p.identity(&p.SharedConfig, cmp.Or(value("AWS_REGION"), p.Region, c.region))
-	case p.Profile != "default":
-		return Identity{}, cmp.Or(p.missing, noCredentials(p.Profile))
+		return p.identity(cmp.Or(value("AWS_REGION"), p.Region, c.region))
+	case p.name != "default":
+		return Identity{}, cmp.Or(p.missing, fmt.Errorf("the profile %q has no credentials; give it keys, role_arn or credential_process, "+
+			"or credential_source = Ec2InstanceMetadata or EcsContainer for the machine's role", p.name))
 	}
 	return Identity{}, cmp.Or(p.missing, errAbsent)
 }
 
-// identity returns a profile's role, or else its own credentials. region is that of STS.
-func (f *files) identity(p *awsconfig.SharedConfig, region string) (id Identity, err error) {
-	if p.RoleARN == "" {
-		return f.own(p)
+// baseProfile has a name that no file can use.
+const baseProfile = "[base]"
+
+// identity leaves roles, SSO and web identities to the library. If the roles begin with other
+// credentials, the library gets those as a key. It so never chooses the machine's role, and never
+// starts a program with the node's standard input. region is that of STS.
+func (p *profile) identity(region string) (Identity, error) {
+	var origin, lastRole string
+	first := &p.SharedConfig
+	for ; ; first = first.Source {
+		// As in AWS's CLI, a source with keys doesn't assume its role.
+		if hasRole(first) && (lastRole == "" || !first.Credentials.HasKeys()) {
+			origin, lastRole = origin+fmt.Sprintf("the role %s of the profile %q, with ", first.RoleARN, first.Profile), first.Profile
+			if first.MFASerial != "" {
+				return Identity{}, fmt.Errorf("the profile %q has mfa_serial, but Highwater can't ask for a code; use a role without MFA, or credential_process", lastRole)
+			} else if first.RoleDurationSeconds == nil {
+				p.set(lastRole, "duration_seconds = 3600") // STS's default; the library's is 15 minutes
+			} else if *first.RoleDurationSeconds <= 0 {
+				return Identity{}, fmt.Errorf("the profile %q has a duration_seconds that is no number of seconds; correct or remove it", lastRole)
+			}
+		}
+		if first.Source == nil {
+			break
+		}
 	}
-	r := role{arn: p.RoleARN, session: p.RoleSessionName, externalID: p.ExternalID, duration: aws.ToDuration(p.RoleDurationSeconds), region: region}
-	var base Identity
-	switch {
-	case p.MFASerial != "":
-		err = fmt.Errorf("the profile %q has mfa_serial, but Highwater can't ask for a code; use a role without MFA, or credential_process", p.Profile)
-	case r.duration <= 0 && cmp.Or(f.keys(p.Profile)["duration_seconds"], "0") != "0":
-		err = fmt.Errorf("the profile %q has a duration_seconds that is no number of seconds", p.Profile)
-	case p.WebIdentityTokenFile != "":
-		id, err = r.withToken(p.WebIdentityTokenFile)
-		id.Origin = fmt.Sprintf("the role %s of the profile %q, with the web identity in %s", r.arn, p.Profile, p.WebIdentityTokenFile)
-		return id, err
-	case p.Source == nil:
-		base, err = f.own(p)
-	case p.Source.Credentials.HasKeys(): // as in AWS's tools, a source with keys doesn't assume its role
-		base, err = f.own(p.Source)
-	default:
-		base, err = f.identity(p.Source, region)
+	base, err := withoutRole(first, lastRole == first.Profile && hasRole(first))
+	if err != nil {
+		return Identity{}, fmt.Errorf("the profile %q: %w", first.Profile, err)
+	} else if lastRole == "" && base.fetch != nil {
+		return base, nil
 	}
-	if err == nil {
-		id, err = r.with(base)
-	}
-	id.Origin = fmt.Sprintf("the role %s of the profile %q, with %s", r.arn, p.Profile, base.Origin)
-	return id, err
+	options, err := libraryOptions(region, first)
+	return Identity{Origin: origin + base.Origin, fetch: func(ctx context.Context, roots *x509.CertPool) (Key, error) {
+		if base.fetch != nil {
+			key, err := base.load(ctx, roots)
+			if err != nil {
+				return Key{}, err
+			}
+			line := func(name, value string) string { return name + "=" + strings.ReplaceAll(value, "\n", "") }
+			p.set(baseProfile, line("aws_access_key_id", key.ID), line("aws_secret_access_key", key.Secret), line("aws_session_token", key.Token))
+			p.set(lastRole, "source_profile = "+baseProfile, "credential_source =", processKey+" =")
+		} else if first.WebIdentityTokenFile != "" { // it comes before keys, as in AWS's CLI
+			p.set(lastRole, "aws_access_key_id =", "aws_secret_access_key =")
+		}
+		var cfg aws.Config
+		if err := p.asFile(func(files []string) (err error) {
+			cfg, err = awsconfig.LoadDefaultConfig(ctx, func(o *awsconfig.LoadOptions) error {
+				*o = options(ctx, roots)
+				o.SharedConfigProfile, o.SharedConfigFiles, o.SharedCredentialsFiles = p.name, files, []string{}
+				return nil
+			})
+			return err
+		}); err != nil {
+			return Key{}, fmt.Errorf("correct the profile or the variable: %w", err)
+		}
+		key, err := retrieve(ctx, cfg.Credentials)
+		if err != nil && base.fetch == nil && usesSSO(first) {
+			err = fmt.Errorf("%w; if the login is missing or has expired, run aws sso login as this user", err)
+		}
+		return key, err
+	}}, err
 }
 
-// own returns the identity of a profile without its role.
-func (f *files) own(p *awsconfig.SharedConfig) (id Identity, err error) {
+// withoutRole returns the credentials that a profile has besides its role. If the library gets
+// them, the identity has only an origin.
+func withoutRole(p *awsconfig.SharedConfig, assumesRole bool) (id Identity, err error) {
 	name := fmt.Sprintf("the profile %q", p.Profile)
 	switch c := p.Credentials; {
+	case assumesRole && p.WebIdentityTokenFile != "":
+		id.Origin = "the web identity in " + p.WebIdentityTokenFile
+	case c.AccessKeyID == absent || c.SecretAccessKey == absent:
+		err = errors.New("it has only one of aws_access_key_id and aws_secret_access_key; write both in one file")
+	case c.HasKeys() && p.RoleARN == absent:
+		err = errors.New("it has both keys and credential_source; keep one")
 	case c.HasKeys():
-		key := Key{ID: c.AccessKeyID, Secret: c.SecretAccessKey, Token: cmp.Or(c.SessionToken, f.keys(p.Profile)["aws_security_token"])}
-		id = fixed("the keys of "+name, key.Lease(fileRenewal, fileExpiry))
+		id = fixed("the keys of "+name, Key{ID: c.AccessKeyID, Secret: c.SecretAccessKey, Token: c.SessionToken}.Lease(fileRenewal, fileExpiry))
 	case p.CredentialSource != "":
 		id, err = fromNamedSource(p.CredentialSource)
 	case usesSSO(p):
-		id, err = fromSSO(p)
 		id.Origin = "the SSO login of " + name
 	case p.CredentialProcess != "":
 		id, err = fromProcess(p.CredentialProcess)
@@ -205,10 +227,7 @@ func (f *files) own(p *awsconfig.SharedConfig) (id Identity, err error) {
 	default:
 		err = errors.New("it has role_arn, but no credentials to assume it with; add source_profile or credential_source")
 	}
-	if err != nil {
-		return id, fmt.Errorf("%s: %w", name, err)
-	}
-	return id, nil
+	return id, err
 }
 
 func fromNamedSource(name string) (id Identity, err error) {
@@ -237,6 +256,6 @@ func Region() (region, from string, _ error) {
 			return region, from, nil
 		}
 	}
-	p, err := loadProfile()
+	p, err := loadProfile(serverKeys, "")
 	return p.Region, "the profile's region", err
 }

@@ -46,7 +46,7 @@ func checkOptions() error {
 		// Java doesn't start without the file, so a missing one is a leftover.
 		if text, err := os.ReadFile(file); err != nil && !os.IsNotExist(err) {
 			return fmt.Errorf("a file of Java options may name credentials: %w; let this user read it, or remove its option", err)
-		} else if strings.Contains(string(text), "-Daws.") {
+		} else if config.HasAWSOption(string(text)) {
 			return fmt.Errorf("the -Daws. options in %s are not read; move them to KAFKA_OPTS", file)
 		}
 	}

@@ -37,15 +37,21 @@ func TestOptionsThatAreNotRead(t *testing.T) {
 	f := func(name, text, want string) {
 		t.Run(name, func(t *testing.T) {
 			m := awstest.New(t)
-			m.Write(".aws/credentials", "[b]\n"+keys("b"))
+			m.Write(".aws/credentials", "[b]\n"+keys("b")+"[b ro]\n"+keys("ro"))
+			m.Write("quoted", "# it's here\n\"-Daws.profile=b ro\" # isn't it")
 			m.Write("aws", "-Daws.secretAccessKey=hidden")
-			m.Write("other", "-Xmx1g")
+			m.Write("other", "-Xmx1g # -Daws.profile=b\n#-Daws.profile=b\n-Daws.java.v1.disableDeprecationAnnouncement=true -Daws.profiles=b")
 			t.Chdir(m.Home)
 			t.Setenv(name, text)
 			expect(t, newChain(), want)
 		})
 	}
 	f("JAVA_TOOL_OPTIONS", `"-Daws.profile=b"`, "b")
+	f("JAVA_TOOL_OPTIONS", `-Daws.profile="b ro"`, "ro")
+	f("JDK_JAVA_OPTIONS", `'-Daws.profile=b ro' -Da="x -Daws.profile=b"`, "ro")
+	f("KAFKA_OPTS", `-Daws.profile="b"`, "b")
+	f("KAFKA_OPTS", `-Daws.profile="b ro"`, "!-Daws.profile names the profile") // the scripts split it
+	f("KAFKA_OPTS", "@quoted", "!options in quoted are not read")
 	f("EXTRA_ARGS", "-Daws.profile=b", "b")
 	f("KAFKA_HEAP_OPTS", "-Xmx1g -Daws.profile=b", "!-Daws.profile in KAFKA_HEAP_OPTS is not read")
 	f("_JAVA_OPTIONS", "-Daws.secretAccessKey=hidden", "!move it to KAFKA_OPTS")
