@@ -317,6 +317,10 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart
 	p.Again = out.NeedsFetch
+	q.StartCanWait = out.StartCanWait
+	if out.StartAwaited && p.InSession() && p.lacksStart(q) {
+		c.urgent = true
+	}
 	if out.Diverging {
 		q.DivergingEpoch, q.DivergingEndOffset = out.DivergingEpoch, out.DivergingEnd
 		c.urgent = true

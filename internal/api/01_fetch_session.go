@@ -165,6 +165,7 @@ type SessionPartition struct {
 	watch          *replica.Watch // the one that Close removes
 	highWatermark  kafka.Offset   // as last sent; -1 means that it must be sent again
 	logStartOffset kafka.Offset
+	startCanWait   bool
 	all, active    links
 	again          bool // in session.again
 	touched        bool // guarded by session.touchMu
@@ -612,9 +613,8 @@ func (c *FetchContext) Keep(p *SessionPartition, q *wire.FetchPartitionResponse)
 	if p.highWatermark != q.HighWatermark {
 		p.highWatermark, keep = q.HighWatermark, true
 	}
-	if p.logStartOffset != q.LogStartOffset {
-		p.logStartOffset, keep = q.LogStartOffset, true
-	}
+	keep = keep || p.lacksStart(q)
+	p.logStartOffset, p.startCanWait = q.LogStartOffset, q.StartCanWait
 	if ignored {
 		p.highWatermark = -1 // the client takes no offsets from this response, so send them again
 	}
@@ -635,6 +635,11 @@ func (c *FetchContext) Keep(p *SessionPartition, q *wire.FetchPartitionResponse)
 		}
 	}
 	return keep
+}
+
+// lacksStart reports whether the client has yet to hear what q says about the log start offset.
+func (p *SessionPartition) lacksStart(q *wire.FetchPartitionResponse) bool {
+	return p.logStartOffset != q.LogStartOffset || (p.startCanWait && !q.StartCanWait)
 }
 
 // Finish sets the response's session ID. A full fetch opens a session with its partitions if there

@@ -1,9 +1,10 @@
 package api
 
 // DeleteRecords, versions 0 to 2 (KIP-107). It advances the log start offsets of partitions and
-// responds once all live replicas have done so.
+// responds once all live replicas have stored them.
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +16,10 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
+
+// minDeletionWait is the shortest wait for partitions with one replica. Kafka answers those at
+// once, whatever the timeout, so a client may not allow for a write. The value is a guess.
+const minDeletionWait = time.Second
 
 // deletion is one partition of a DeleteRecords request, with its result.
 type deletion struct {
@@ -72,8 +77,12 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 		}
 	}
 	changesOf(b.Journal, r).record(events...)
+	timeout := time.Duration(max(req.TimeoutMillis, 0)) * time.Millisecond
+	if !slices.ContainsFunc(order, func(d deletion) bool { return d.ack != nil && d.replica.Replicated() }) {
+		timeout = max(timeout, minDeletionWait)
+	}
 	p = &rpc.Pending{
-		Deadline: r.Received.Add(time.Duration(max(req.TimeoutMillis, 0)) * time.Millisecond),
+		Deadline: r.Received.Add(timeout),
 		Finish:   func(r *rpc.Request, _ bool) { respondDeletions(r, order) },
 	}
 	if acks.Seal() {
@@ -122,7 +131,7 @@ func respondDeletions(r *rpc.Request, order []deletion) {
 	respond(r, resp)
 }
 
-// settle adds the result of waiting for the other replicas.
+// settle adds the result of waiting for the replicas.
 func (d *deletion) settle() {
 	if d.ack == nil {
 		return

@@ -167,3 +167,33 @@ func TestDeleteRecordsWaits(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// A deletion that arrives between two fetches doesn't wait for a long poll, even if the follower
+// already has that start from retention. The follower is told only once.
+func TestDeleteRecordsBetweenFetches(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	w.produceTo("a", 0, 3)
+	s, rep := quietSession(w, func(q *kmsg.FetchRequest) {
+		asFollower(q)
+		for i := range q.Topics {
+			q.Topics[i].Partitions[0].LogStartOffset = 0
+		}
+	}, 3)
+	f := func(wantWait bool) {
+		t.Helper()
+		r, p := s.begin()
+		if waits := p != nil; waits != wantWait {
+			t.Errorf("the fetch waits: %v", waits)
+		}
+		s.end(r, p)
+	}
+	if _, err := rep.Log().AdvanceStartOffset(2); err != nil {
+		t.Fatal(err)
+	}
+	s.end(s.begin(from{1, "a", 0, 3, 0}))
+	f(true)
+	w.begin(w.DeleteRecords, deleteRequest(2, 5000, "a", 0, 2))
+	f(false)
+	f(true)
+}

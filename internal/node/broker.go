@@ -334,6 +334,7 @@ type brokerDisk struct{ n *Node }
 
 func (d brokerDisk) Cordoned(path string) bool            { return d.n.dirs.isCordoned(path) }
 func (d brokerDisk) Sync(leaders []*replica.Replica)      { d.n.broker.syncer.Add(leaders) }
+func (d brokerDisk) StoreStart(r *replica.Replica)        { d.n.broker.syncer.StoreStart(r) }
 func (d brokerDisk) Rolled(l *storage.Log)                { d.n.broker.disks.Rolled(l) }
 func (d brokerDisk) Moving(r *replica.Replica)            { d.n.broker.mover.Add(r) }
 func (d brokerDisk) Failed(r *replica.Replica, err error) { d.n.replicaFailed(r, err) }

@@ -86,6 +86,7 @@ type broker struct {
 	listed   []*replica.Replica                // what replicas has; nil if it has changed
 	table    *rpc.Table                        // the APIs of brokerListener; nil until the broker serves
 	syncing  map[*replica.Replica]kafka.Offset // the recovery points at which leaders asked for a sync
+	storing  []*replica.Replica                // these wait for StoreStarts
 	alters   replica.Alters
 	fetchers map[fetcherID]*fetcher
 	of       map[*replica.Replica]*fetcher
@@ -848,6 +849,17 @@ func (b *broker) Sync(leaders []*replica.Replica) {
 		}
 		replica.SyncLeaders(b.n.clock, leaders)
 	})
+}
+
+func (b *broker) StoreStart(r *replica.Replica) {
+	b.storing = append(b.storing, r)
+	if len(b.storing) == 1 {
+		b.later(syncTime+b.stall(), func() {
+			replicas := b.storing
+			b.storing = nil
+			replica.StoreStarts(replicas)
+		})
+	}
 }
 
 func (b *broker) Failed(r *replica.Replica, err error) {

@@ -48,6 +48,7 @@ type partitionCheck struct {
 	registeredAt map[kafka.BrokerID]kafka.Offset        // of the first record with that epoch
 	deleted      map[int32]kafka.Offset                 // the highest offset of any DeleteRecords
 	started      map[int32]kafka.Offset                 // the highest log start of any replica
+	erasures     map[int32]*erasure
 }
 
 // written is a batch below the high watermark.
@@ -74,7 +75,8 @@ func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
 		crashed: make(map[kafka.BrokerID]crashed), thin: make(map[int32]bool), registered: make(map[int32]*schema.RegisterBrokerRecord),
 		droppedEnds: map[kafka.TopicPartition]offsetRange{}, coordinated: map[kafka.TopicPartition]kafka.Offset{}, ledger: map[int32][]record.Batch{},
-		registeredAt: make(map[kafka.BrokerID]kafka.Offset), deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
+		registeredAt: make(map[kafka.BrokerID]kafka.Offset), deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset),
+		erasures: map[int32]*erasure{}}
 }
 
 // checkRegistrations checks that a process keeps its broker epoch when it registers twice in a row.
@@ -135,6 +137,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.Stats["replicas replaced"]++
 			}
 			k.noteThin(id, &was, &p)
+			k.followErasure(id, &was, &p)
 			if !k.c.data.copies {
 				k.electable(id, &p)
 			}
@@ -218,6 +221,7 @@ func (k *partitionCheck) look(b *broker) {
 			continue
 		}
 		p := k.replicas[r]
+		k.checkErasure(b, r, p == nil)
 		if p == nil {
 			p = &progress{leads: -1}
 			k.replicas[r] = p

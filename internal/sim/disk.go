@@ -237,6 +237,9 @@ func (n *raftNode) restore(dir string, backup []file) {
 	n.c.w.Log("n%d: %s is restored from the backup", n.id, dir)
 	n.c.Stats["backups restored"]++
 	n.lostEnds = true
+	if n.c.data != nil && dir == "logs" {
+		n.c.data.forgetErasures(n.id)
+	}
 	n.c.inspect(func() error {
 		errs := []error{n.disk.RemoveAll(dir)}
 		for _, f := range backup {

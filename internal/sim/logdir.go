@@ -545,7 +545,7 @@ func (d *partitions) needsOperator(id int32, p *metadata.Partition) Excuse {
 	for _, m := range p.Replicas {
 		b, tp := d.c.node(m).broker, ownPartition(id)
 
-		// A crash has undone DeleteRecords on the leader, but not on its followers.
+		// A crash has undone an unanswered DeleteRecords on the leader, but not on its followers.
 		if p.Leader == m && slices.ContainsFunc(b.replicas.Findings(tp), func(f repair.Finding) bool { return f.Lost && f.Last < d.started[id] }) {
 			return deletedAndLost
 		}

@@ -238,9 +238,11 @@ func (d *partitions) deleteRecords(r *rand.Rand) {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 1000
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topicName, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: id, Offset: offset}}}}
+	before, _ := d.partition(id)
 	d.administer(n, req, func(m kmsg.Response) {
 		if m.(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 			d.c.Stats["record deletions"]++
+			d.erased(id, offset, n.id, before)
 		}
 	})
 }

@@ -21,6 +21,17 @@ func TestOperations(t *testing.T) {
 		"changes of "+minISRKey, "changes of "+retentionKey, "changes of "+leaderThrottledKey, "changes of "+followerThrottledKey)
 }
 
+// TestDeletions deletes records all the time, while brokers crash.
+func TestDeletions(t *testing.T) { sweep(t, 10, operated(erasingEitherWay), "record deletions") }
+
+// erasingEitherWay syncs no records in some runs, so a stored start may lie above the end of its
+// log. In the others, all brokers lose power at once.
+func erasingEitherWay(c *RaftConfig, d *DataConfig) {
+	synced := d.Operations.Retention // any choice that was drawn
+	erasing(c, d)
+	d.Operations.Synced, c.PowerCut = synced, synced
+}
+
 // TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.
 func TestLogErrors(t *testing.T) {
 	sweep(t, 20, operated(failing), "failed segment writes", "failed segment syncs")

@@ -31,9 +31,9 @@ func countedSeeds() []countedSeed {
 		{run: quorum(nil), seed: 1798715403, meets: newVoterLostLog},
 		{run: quorum(scrubbing), seed: 426, meets: bootstrapUnread},
 
-		{run: operated(nil), seed: 953, meets: outOfRangeInFlight},
+		{run: operated(nil), seed: 6, meets: outOfRangeInFlight},
 		{run: operated(nil), seed: 902, meets: tailUncheckable},
-		{run: operated(nil), seed: 95, meets: deletedRecordsBack},
+		{run: operated(erasingEitherWay), seed: 53, meets: deletedRecordsBack},
 		{run: operated(nil), seed: 1798701475, meets: unreachedNeeded},
 
 		{run: tieredLoss, seed: 229, meets: searchMeetsLoss},

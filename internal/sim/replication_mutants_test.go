@@ -113,6 +113,18 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 	{"DeleteUncommitted", "DeleteRecords stops at the high watermark", []mutant.Edit{
 		{"log/storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
 	}, deleting},
+	{"LeaderStartUnstored", "DeleteRecords waits until the leader has stored its start", []mutant.Edit{
+		{"partition/replica/delete_records.go", `r.leader.LowWatermark(r.StoredStart())`, `r.leader.LowWatermark(r.Log().LogStartOffset())`},
+	}, erasing},
+	{"FollowerStartUnstored", "a follower reports only the start that it has stored", []mutant.Edit{
+		{"partition/fetchloop/tiered.go", `return p.storedStart`, `return p.asked.LogStart`},
+	}, erasing},
+	{"JoinWithDeleted", "a follower joins the ISR only without the deleted records", []mutant.Edit{
+		{"partition/replication/leader.go", `f.StartOffset >= l.requiredStart`, `true`},
+	}, func(c *RaftConfig, d *DataConfig) {
+		erasing(c, d)
+		c.PowerCut, c.CrashEvery, d.Operations.Stall, d.Silences = false, time.Second, 3*time.Second, defaultSilence
+	}},
 	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
 		{"log/storage/retention.go", `:= hw < next`, `:= hw < 0`},
 	}, deleting},
@@ -201,6 +213,14 @@ func deleting(c *RaftConfig, d *DataConfig) {
 	d.SegmentBytes = 2000
 	o := &d.Operations
 	o.DeleteEvery, o.ConfigureEvery, o.Retention, o.BatchRecords = 300*time.Millisecond, time.Second, true, 3
+}
+
+// erasing lets brokers crash soon after DeleteRecords, while their writes are late.
+func erasing(c *RaftConfig, d *DataConfig) {
+	blackouts(c, d)
+	o := &d.Operations
+	o.DeleteEvery, o.BatchRecords, o.Stall = 100*time.Millisecond, 3, time.Second
+	o.ReassignEvery, o.ElectEvery = 0, 0
 }
 
 // stalling lets brokers act on old metadata, in a cluster whose network is fast.

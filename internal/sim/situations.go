@@ -37,7 +37,7 @@ const (
 	tailUncheckable    = "a follower's uncommitted records of an older epoch end at its leader's log start"
 
 	// When leaders change.
-	deletedRecordsBack = "a replica leads with deleted records that a crash has brought back"
+	deletedRecordsBack = "a crash has undone a move of a leader's start that nobody was promised"
 	unwritableAgain    = "a replica that can't append is elected again"
 	unreachedNeeded    = "a leader that no follower reaches is needed for min.insync.replicas"
 	preferredTooEarly  = "a preferred election comes while a last leader waits for the comparison"

@@ -50,6 +50,7 @@ var (
 	LogBorder       = field("ListOffsets, partition", 18522)
 	FetchBorder     = field("Fetch, partition", 18519)
 	GapEpochs       = field("Fetch, partition", 18520)
+	StartCanWait    = field("Fetch, partition", 18521)
 	SameLog         = field("AssignReplicasToDirs, partition", 18519)
 	LogEpoch        = field("AlterPartition, partition", 18519)
 	StandbyQuery    = field("DescribeCluster", 18610)

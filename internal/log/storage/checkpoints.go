@@ -65,10 +65,7 @@ type checkpointFile struct {
 func (c *Checkpoints) read(fsys vfs.FS, dir string, note func(text string, args ...any)) error {
 	c.files = [...]checkpointFile{
 		recoveryPoints: {name: logfile.RecoveryPointsFile, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
-		startOffsets: {name: logfile.StartOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {
-			start := l.start.Load()
-			return start, start > l.view.Load().segments[0].Base || l.Tier().On() || l.tier.marked.Load()
-		}},
+		startOffsets:   {name: logfile.StartOffsetsFile, offset: (*Log).startLine},
 		highWatermarks: {name: logfile.HighWatermarksFile, offset: func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true }},
 		cleanedOffsets: {name: logfile.CleanerOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {
 			cleaned := l.cleaned.Load()
@@ -231,9 +228,17 @@ func (c *Checkpoints) replace(kind checkpointKind, metadataBehind kafka.Offset) 
 	c.mu.Unlock()
 
 	entries := make([]logfile.CheckpointEntry, 0, len(logs)+1)
-	for _, l := range logs {
-		if o, ok := f.offset(l); ok {
+	var starts []kafka.Offset // of logs
+	if kind == startOffsets {
+		starts = make([]kafka.Offset, len(logs))
+	}
+	for i, l := range logs {
+		o, ok := f.offset(l)
+		if ok {
 			entries = append(entries, logfile.CheckpointEntry{Partition: l.partition, Offset: o})
+		}
+		if starts != nil {
+			starts[i] = o
 		}
 	}
 	if kind == recoveryPoints && metadata != nil {
@@ -247,6 +252,9 @@ func (c *Checkpoints) replace(kind checkpointKind, metadataBehind kafka.Offset) 
 			return d.fail(fmt.Errorf("write %s/%s: %w", d.path, f.name, err))
 		}
 		f.sum = sum
+	}
+	for i, start := range starts {
+		logs[i].startOnDisk.checkpointed.Store(start)
 	}
 	if kind == recoveryPoints {
 		for _, l := range logs {

@@ -302,6 +302,7 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, last lastUse
 		}
 		return nil, r, err
 	}
+	l.startOnDisk.deleting.Store(!o.clean && len(r.leftovers) > 0) // their renames may be unsynced
 	if !listed && l.Segments() > 1 {
 		// With the recovery point 0, the next recovery would take the gaps of compaction for
 		// losses.

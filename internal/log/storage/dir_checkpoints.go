@@ -20,8 +20,8 @@ func (c *Checkpoints) WriteEarlierMetadataRecoveryPoint() error {
 	return c.replace(recoveryPoints, largeSector/record.HeaderSize+1)
 }
 
-// WriteStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that
-// differ from the first segment's base offset.
+// WriteStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that the
+// segments don't prove; see stored_start.go.
 func (c *Checkpoints) WriteStartOffsets() error { return c.write(startOffsets) }
 
 // WriteHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
@@ -89,7 +89,8 @@ func (l *Log) checkpointLowered(changeLocked func() error) error {
 	offsets := func() (o [checkpointKinds]kafka.Offset) {
 		o[recoveryPoints] = l.recovery.Load()
 		if l.hasCheckpoints() {
-			o[startOffsets], o[highWatermarks], o[cleanedOffsets] = l.start.Load(), l.hw.Load(), l.cleaned.Load()
+			o[startOffsets], _ = l.startLine()
+			o[highWatermarks], o[cleanedOffsets] = l.hw.Load(), l.cleaned.Load()
 		}
 		return o
 	}
@@ -125,6 +126,7 @@ func (c *Checkpoints) restore(l *Log) (o openOptions) {
 	o.recoveryPoint = point
 	l.listed.Store(listed)
 	o.startOffset, o.startListed = c.get(startOffsets, l.partition)
+	l.startOnDisk.checkpointed.Store(o.startOffset)
 	o.highWatermark, _ = c.get(highWatermarks, l.partition)
 	if cleaned, ok := c.get(cleanedOffsets, l.partition); ok {
 		l.cleaned.Store(max(cleaned, 0))

@@ -66,6 +66,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 			s.IndexUnsynced.Store(false)
 		}
 	}
+	l.startOnDisk.deleting.Store(false)
 	l.recovery.Store(max(l.recovery.Load(), end))
 	l.endFirstCopyLocked()
 	return nil
@@ -266,6 +267,7 @@ func (l *Log) settled(segments []*segment.Segment) {
 	for _, seg := range segments {
 		seg.IndexUnsynced.Store(false)
 	}
+	l.startOnDisk.deleting.Store(false)
 	l.recovery.Store(max(l.recovery.Load(), l.EndOffset()))
 	l.endFirstCopyLocked()
 }

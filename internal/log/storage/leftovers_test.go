@@ -24,7 +24,7 @@ func TestLogBelowItsStart(t *testing.T) {
 	write(t, l, 30, 200)
 	l.SetHighWatermark(30)
 	_, err := l.AdvanceStartOffset(25)
-	if err := errors.Join(err, l.Flush(30), d.Checkpoints().WriteStartOffsets(), d.Abandon()); err != nil {
+	if err := errors.Join(err, l.Flush(30), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	for name := range contents(t, fsys, "d/f-0") {

@@ -70,6 +70,8 @@ type Log struct {
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
 
+	startOnDisk storedStart
+
 	list   segmentList
 	border borderFile
 	epochs EpochHistory

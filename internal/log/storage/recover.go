@@ -255,7 +255,9 @@ func (l *opening) emptyIfBelowStart(end kafka.Offset) error {
 		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
 	}
 	endsBeforeStart := len(l.segments) > 0 && end < l.startOffset
-	if endsBeforeStart {
+	// A stored start may lie above the synced records, so a power failure can explain that.
+	lostOnlyUnsynced := l.crashed && end >= l.syncedEnd()
+	if endsBeforeStart && !lostOnlyUnsynced {
 		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
 	}
 	if truncating || endsBeforeStart {

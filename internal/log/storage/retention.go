@@ -70,6 +70,7 @@ func (l *Log) deleteFiles(old []*segment.Segment, now time.Time) error {
 	if rerr != nil {
 		return l.fail(rerr)
 	}
+	l.startOnDisk.deleting.Store(false)
 	return nil
 }
 
@@ -222,6 +223,7 @@ func (l *Log) detachWhileLocked(due func(s *segment.Segment, next kafka.Offset) 
 	if err := l.removeNowLocked(v.segments[:n]); err != nil {
 		return nil, err
 	}
+	l.startOnDisk.deleting.Store(true)
 	// Readers check the log start offset, so advance it before the segments disappear.
 	l.advanceStartLocked(v.segments[n].Base)
 	l.view.Store(&view{v.segments[n:len(v.segments):len(v.segments)]})

@@ -58,6 +58,9 @@ func (l *Log) markTruncation(offset kafka.Offset) (*truncationMark, error) {
 	if err := l.dir.checkpoints.WriteStartOffsets(); err != nil {
 		return nil, err
 	}
+	if l.startOnDisk.kept.Load() > 0 { // after a crash, the log must reopen at its old start
+		return nil, nil
+	}
 	return m, m.create(l)
 }
 

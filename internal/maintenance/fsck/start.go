@@ -362,9 +362,10 @@ func (h *rehearsal) withoutMetadata(broken map[kafka.TopicPartition]error) {
 func (h *rehearsal) apply(image *metadata.Image, broken map[kafka.TopicPartition]error) {
 	var renamed uint64
 	set := replica.NewSet(replica.Options{
-		Alter: func(*replica.Replica, *replication.ISRChange) {}, // a log that is newer than the metadata asks
-		Sync:  func([]*replica.Replica) {},
-		ID:    h.c.NodeID, Dirs: h.dirs, LostDirs: h.lost, LagMax: storage.Never,
+		Alter:      func(*replica.Replica, *replication.ISRChange) {}, // a log that is newer than the metadata asks
+		Sync:       func([]*replica.Replica) {},
+		StoreStart: func(*replica.Replica) {},
+		ID:         h.c.NodeID, Dirs: h.dirs, LostDirs: h.lost, LagMax: storage.Never,
 		Config: func(_ *metadata.Image, topic string) replica.TopicConfig {
 			return replica.TopicConfig{Log: h.config(topic), MinISR: 1}
 		},

@@ -28,6 +28,7 @@ type Disk interface {
 	Dirs() (open []*replica.Dir, lost []string)
 	Cordoned(path string) bool
 	Sync(leaders []*replica.Replica)
+	StoreStart(*replica.Replica)
 	Rolled(*storage.Log)
 	Moving(*replica.Replica)
 	Removed(d *storage.Dir, name string, delay time.Duration)
@@ -123,12 +124,13 @@ func (b *Broker) CreateReplicas(tier *remote.Manager, count bool) *replica.Set {
 		Moved:          b.moved,
 		Count:          count,
 
-		Cordoned: b.disk.Cordoned,
-		Sync:     b.disk.Sync,
-		Rolled:   b.disk.Rolled,
-		Moving:   b.disk.Moving,
-		Removed:  b.disk.Removed,
-		Failed:   b.disk.Failed,
+		Cordoned:   b.disk.Cordoned,
+		Sync:       b.disk.Sync,
+		StoreStart: b.disk.StoreStart,
+		Rolled:     b.disk.Rolled,
+		Moving:     b.disk.Moving,
+		Removed:    b.disk.Removed,
+		Failed:     b.disk.Failed,
 
 		Now:      b.clock.Now,
 		Unique:   b.clock.Unique,

@@ -65,6 +65,7 @@ func (c *Copier) fetchAhead(now time.Time, send bool) (err error) {
 		p, q := u.p, u.response
 		p.ahead = replica.Position{}
 		err := p.replica.AppendFetched(now, u.at, fetched(q))
+		c.followStart(now, p)
 		switch {
 		case p.removed:
 		case err != nil && !errors.Is(err, replica.ErrSuperseded):

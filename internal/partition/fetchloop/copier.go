@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/backoff"
-	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
@@ -45,6 +44,9 @@ type Copier struct {
 	refused    bool         // the leader has no room for a session
 	draining   bool         // a repair waits until no request is in flight
 	lastStarts time.Time    // when lookAtStarts last ran
+
+	storing      []*partition // somebody waits for their starts to be stored; see starts.go
+	storingSince time.Time    // when one of them was last added or stored
 
 	// failing counts the partitions with a lasting error. Any goroutine may read it.
 	failing atomic.Int64
@@ -122,13 +124,6 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 // milliseconds.
 const firstBackoff = 10 * time.Millisecond
 
-// startsRound is how often a fetcher checks whether retention has advanced the log start offset of
-// an idle partition. The leader needs that only to direct consumers here. So with many partitions,
-// the rounds are rarer, and cost the same per second.
-func startsRound(partitions int) time.Duration {
-	return max(time.Second, duration.Of(partitions, 10*time.Millisecond))
-}
-
 // partition is a partition copied by this fetcher.
 type partition struct {
 	id       kafka.TopicIDPartition
@@ -150,6 +145,9 @@ type partition struct {
 	retry    time.Time
 	added    time.Time // to this Copier
 	window   window
+	// storedStart is the log start offset last sent to the leader. That in asked may not be stored.
+	storedStart kafka.Offset
+	storing     bool // contained in Copier.storing
 	// copiesAll is set once a new replica has found nothing to skip in remote storage.
 	copiesAll bool
 	// truncation identifies the truncation that the partition waits for, or is nil. Only the
@@ -274,17 +272,6 @@ func (c *Copier) clearFailures(p *partition) {
 	p.failures, p.failing = 0, false
 }
 
-// lookAtStarts queues partitions if their log start offset has changed since it was last sent to
-// the leader.
-func (c *Copier) lookAtStarts(now time.Time) {
-	c.lastStarts = now
-	for _, p := range c.partitions {
-		if p.known && p.replica.Log().LogStartOffset() != p.asked.LogStart {
-			c.queue(p)
-		}
-	}
-}
-
 // Request returns the next fetch request. It contains only changes since the previous one, except
 // that the first request of a session contains all partitions. The leader responds to that one
 // without waiting because only its response contains the session id. The result is valid until the
@@ -294,11 +281,11 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	if looked {
 		c.lookAtStarts(now)
 	}
-	o := c.opts
+	o, wait := c.opts, c.lookAtStoring(now)
 	req := &c.req
 	*req = wire.FetchRequest{
 		Topics: req.Topics[:0], Forgotten: req.Forgotten[:0],
-		ReplicaID: o.ID, ReplicaEpoch: o.BrokerEpoch(), MaxWaitMs: int32(o.MaxWait.Milliseconds()), MinBytes: o.MinBytes, MaxBytes: o.MaxBytes,
+		ReplicaID: o.ID, ReplicaEpoch: o.BrokerEpoch(), MaxWaitMs: int32(wait.Milliseconds()), MinBytes: o.MinBytes, MaxBytes: o.MaxBytes,
 		SessionID: c.session, SessionEpoch: c.epoch,
 	}
 	if c.epoch == 0 && !c.refused {
@@ -351,7 +338,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 			at.Offset, at.LastEpoch = p.ahead.Offset, p.ahead.LastEpoch
 		}
 		// A new log start outdates no response. That may have the next one, which isn't repeated.
-		p.asked.LogStart = at.LogStart
+		p.asked.LogStart, p.storedStart = at.LogStart, p.replica.StoredStart()
 		if !p.known || at != p.asked {
 			p.since = c.requests
 		}
@@ -361,7 +348,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
-			LogStartOffset: p.readableStart(at), MaxBytes: p.window.size(o), HighWatermark: noHighWatermark,
+			LogStartOffset: p.readableStart(), MaxBytes: p.window.size(o), HighWatermark: noHighWatermark,
 		})
 		c.ids = append(c.ids, p.id.TopicID)
 	}
@@ -453,7 +440,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			q := &t.Partitions[j]
 			p := c.partitions[kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}]
 			if p != nil && p.request > request && p.commitsEnd(request, q) {
-				c.take(now, p, &wire.FetchPartitionResponse{HighWatermark: q.HighWatermark, LogStartOffset: q.LogStartOffset, DivergingEpoch: -1, DivergingEndOffset: -1})
+				c.take(now, p, &wire.FetchPartitionResponse{HighWatermark: q.HighWatermark, LogStartOffset: q.LogStartOffset, StartCanWait: q.StartCanWait, DivergingEpoch: -1, DivergingEndOffset: -1})
 				continue
 			}
 			if p == nil || !p.known || p.truncation != nil || p.outdated(request, q) {
@@ -517,7 +504,7 @@ func (p *partition) commitsEnd(request int64, q *wire.FetchPartitionResponse) bo
 
 // fetched returns what a replica needs of a response.
 func fetched(q *wire.FetchPartitionResponse) replica.Fetched {
-	return replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, Border: q.Border, GapEpochs: q.GapEpochs}
+	return replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset, StartCanWait: q.StartCanWait, Border: q.Border, GapEpochs: q.GapEpochs}
 }
 
 // take passes the response for one partition to its replica.
@@ -544,6 +531,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		if len(q.Records) > 0 || p.replica.Log().LogStartOffset() != p.asked.LogStart {
 			c.queue(p)
 		}
+		c.followStart(now, p)
 	}
 	c.settle(now, p, err)
 	if err == nil {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -276,6 +277,8 @@ type follower struct {
 	set       *replica.Set
 	loop      *Loop
 	delta     *metadata.Delta
+
+	holdStarts atomic.Bool // no start is stored
 }
 
 func newFollower(t testing.TB, l *leader, edit func(*Options)) *follower {
@@ -294,6 +297,12 @@ func newFollower(t testing.TB, l *leader, edit func(*Options)) *follower {
 	f.loop = New(o)
 	replicas := replicatest.Options(t, 2)
 	replicas.LagMax, replicas.Following = time.Minute, f.loop.Update
+	store := replicas.StoreStart
+	replicas.StoreStart = func(r *replica.Replica) {
+		if !f.holdStarts.Load() {
+			store(r)
+		}
+	}
 	fail := replicas.Note
 	replicas.Note = func(msg string, p kafka.TopicPartition, err error) {
 		if !strings.HasPrefix(msg, "saved records") { // tests truncate below the high watermark

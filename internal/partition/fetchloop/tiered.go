@@ -121,11 +121,12 @@ func (c *Copier) recordsBefore(ask Ask, ps []*partition, of map[kafka.TopicIDPar
 	return out, nil
 }
 
-// readableStart returns the log start offset to report. Once tiering is off, the leader must not
-// send consumers here for remote records, because Kafka deletes those at once.
-func (p *partition) readableStart(at replica.Position) kafka.Offset {
-	if log := p.replica.Log(); log.Tier().HasRemoteOnly() && log.Config().Tier.Mode != storage.TierOn {
+// readableStart returns the log start offset to report. Once tiering is off, a leader that deletes
+// remote records at once must not send consumers here for them.
+func (p *partition) readableStart() kafka.Offset {
+	log := p.replica.Log()
+	if log.Tier().HasRemoteOnly() && log.Config().Tier.Mode != storage.TierOn && p.replica.LeaderEndsTieringAtOnce() {
 		return log.LocalStartOffset()
 	}
-	return at.LogStart
+	return p.storedStart
 }

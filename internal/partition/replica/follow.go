@@ -94,6 +94,7 @@ type Fetched struct {
 	Records       []byte
 	HighWatermark kafka.Offset
 	LogStart      kafka.Offset
+	StartCanWait  bool // see Read
 	Border        border.Source
 	GapEpochs     []logfile.EpochStart
 }
@@ -183,6 +184,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 				return r.logErrorLocked(err)
 			}
 		}
+		if !f.StartCanWait {
+			r.wantStartLocked(min(f.LogStart, log.LogStartOffset()))
+		}
 		return nil
 	})
 	if err != nil {
@@ -226,10 +230,7 @@ func appendCopy(now time.Time, log *storage.Log, v *record.Validated, from borde
 	if !errors.As(err, &unexpected) || log.Size() > 0 || v.LastOffset < log.EndOffset() {
 		return a, err
 	}
-	if err := log.TruncateFullyAndStartAt(v.Batches[0].FirstOffset, kafka.NoOffset, now); err != nil {
-		return a, err
-	}
-	return log.AppendCopy(v, from, now)
+	return storage.AppendCopyAtStart(log, v, from, now)
 }
 
 // followHighWatermarkLocked applies the high watermark reported by the leader. It may decrease

@@ -82,6 +82,7 @@ func (s *Set) forgetMove(r *Replica) *move {
 	m := r.move
 	r.move = nil
 	r.moveTarget.Store(nil)
+	r.starts.successor.Store(nil)
 	r.Log().SetMoving(len(r.cancelled) > 0)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()
@@ -172,6 +173,7 @@ func (r *Replica) askMove(m *move) {
 		return
 	}
 	m.asked = true
+	r.starts.successor.Store(m.log)
 	r.mu.Unlock()
 	r.set.report().moving(r.key(), m.dir, func() {
 		r.mu.Lock()
@@ -208,6 +210,7 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 	r.log.Store(m.log)
 	r.move = nil
 	r.moveTarget.Store(nil)
+	r.starts.successor.Store(nil)
 	old.SetMoving(false)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()

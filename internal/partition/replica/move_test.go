@@ -151,8 +151,9 @@ func (m *mover) open() error {
 		m.dirs = append(m.dirs, &Dir{Dir: d, ID: dirID(path), Name: path})
 	}
 	m.set = NewSet(Options{
-		Sync: func(leaders []*Replica) { SyncLeaders(func() time.Time { return t0 }, leaders) },
-		ID:   self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second, AwaitsReports: m.awaitsReports,
+		StoreStart: func(r *Replica) { StoreStarts([]*Replica{r}) },
+		Sync:       func(leaders []*Replica) { SyncLeaders(func() time.Time { return t0 }, leaders) },
+		ID:         self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second, AwaitsReports: m.awaitsReports,
 		Config: func(*metadata.Image, string) TopicConfig { return m.config },
 		Assigned: func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
 			m.asked = append(m.asked, asked{p, dir, accepted})

@@ -62,6 +62,9 @@ type Read struct {
 	// NeedsFetch indicates that the partition needs more fetches of this follower, even if neither
 	// log changes.
 	NeedsFetch bool
+	// At most one of these is set, if the follower has yet to store LogStart. StartAwaited says
+	// that a deletion or its return to the ISR waits for that.
+	StartAwaited, StartCanWait bool
 	// DamageEnd comes with an error for a repair. Unless it is 0, nothing can be read from the
 	// requested offset up to it. With OFFSET_OUT_OF_RANGE, it is the log end after a trailing gap.
 	DamageEnd kafka.Offset
@@ -145,6 +148,10 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	end := log.EndOffset()
 	hw := r.highWatermark.Load()
 	out.describe(log, hw)
+	if follower && 0 <= q.LogStart && q.LogStart < out.LogStart {
+		out.StartAwaited = q.LogStart < r.starts.wanted.Load() || !out.inISR
+		out.StartCanWait = !out.StartAwaited
+	}
 
 	if q.LastFetchedEpoch != kafka.NoLeaderEpoch {
 		if err := r.findDivergence(ro, reader.Follower, q, end, out); err != nil || out.Diverging {
@@ -299,6 +306,7 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 			// current one must then record its position again, although that hasn't changed.
 			a.markFollowers = true
 		}
+		r.leader.RequireStart(min(r.starts.required, r.Log().LogStartOffset()))
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)
 		r.applyLocked(a, e)
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/log/storage"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
 )
 
 // Remote answers questions about remote records. It never blocks: until it has an answer, the
@@ -169,6 +170,13 @@ func (r *Replica) AdvanceStart(epoch kafka.LeaderEpoch, to kafka.Offset) error {
 		}
 		return err
 	})
+}
+
+// LeaderEndsTieringAtOnce reports whether the leader deletes the remote records as soon as tiering
+// is off, as Kafka does.
+func (r *Replica) LeaderEndsTieringAtOnce() bool {
+	b := r.set.Image().Broker(r.role.Load().leader)
+	return b == nil || safeguard.EndingLevelOf(b) == safeguard.EndsAtOnce
 }
 
 // RepairRemoteOnly is for a log whose tiering is off, and that can't get its remote records from

@@ -58,6 +58,7 @@ type Replica struct {
 	// deletions contains the DeleteRecords requests waiting until every live replica has deleted
 	// the records.
 	deletions ackQueue
+	starts    starts // says itself what mu guards
 	// move is set while the replica is being moved to another log directory.
 	move *move
 	// moveMetDamage is set if the last move was cancelled because the log is corrupt. The

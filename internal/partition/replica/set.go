@@ -78,6 +78,9 @@ type Options struct {
 	// Sync is called without a lock when leaders need a sync for flush.messages. It must not keep
 	// the slice, and must pass the leaders to SyncLeaders soon.
 	Sync func(leaders []*Replica)
+	// StoreStart is called without the replica's lock when somebody waits for its log start offset
+	// to be stored. It must pass the replica to StoreStarts soon.
+	StoreStart func(*Replica)
 	// Parallel calls f with 0 to n-1, possibly at the same time, and waits. Nil means in turn.
 	Parallel func(n int, f func(int))
 	// Detach calls f on another goroutine, and waits for it for at most the given time. If it is

@@ -127,6 +127,7 @@ func (r *Replica) beginLocked(now time.Time, ro role) error {
 		r.failLocked(err)
 		return err
 	}
+	r.requireStartLocked() // an earlier leader may have confirmed it
 	r.role.Store(&ro)
 	return nil
 }

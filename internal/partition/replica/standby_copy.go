@@ -126,6 +126,7 @@ func (c Copy) take(now time.Time, p Position, f Fetched, shorten func(*record.Va
 	return c.extend(now, p, func(log *storage.Log) (err error) {
 		if start := min(f.LogStart, log.HighWatermark()); start > p.LogStart {
 			_, err = log.AdvanceStartOffset(start)
+			c.requireStartLocked() // the source may have confirmed it
 		}
 		if err == nil && v != nil && len(v.Batches) > 0 {
 			c.Count(ReplicationBytesIn, int64(v.InputBytes))

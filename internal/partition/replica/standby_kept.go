@@ -28,7 +28,7 @@ func DeletedBelow(log *storage.Log, d pair.Deletion) kafka.Offset {
 }
 
 // applyDeletionsLocked deletes the records that the former primary had deleted before the cut. Each
-// leader does that, because a log start isn't synced.
+// leader does that, because its predecessor may not have passed the start on.
 func (r *Replica) applyDeletionsLocked(p *pairing) error {
 	log := r.Log()
 	for _, d := range p.deletions[r.key()] {

@@ -12,6 +12,7 @@ type after struct {
 	consumers, followers bool // which long polls to wake
 	markFollowers        bool // their next fetches must visit the partition
 	sync                 bool // the replica must be passed to Options.Sync
+	storeStart           bool // the same for Options.StoreStart
 	alter                *replication.ISRChange
 }
 
@@ -68,6 +69,9 @@ func (r *Replica) callAndUnlock(w *Wakeups, f func(*after) error) (*replication.
 	r.watches.changed(a, now != before, w)
 	if a.sync {
 		w.syncs = append(w.syncs, r)
+	}
+	if a.storeStart {
+		w.starts = append(w.starts, r)
 	}
 	return a.alter, err
 }

@@ -8,6 +8,7 @@ import "slices"
 type Wakeups struct {
 	watches []*Watch
 	syncs   []*Replica
+	starts  []*Replica
 }
 
 // Deliver notifies the watches, requests the syncs, and empties w. No lock may be held.
@@ -16,10 +17,16 @@ func (w *Wakeups) Deliver() {
 	if len(w.syncs) > 0 {
 		w.syncs[0].set.opts.Sync(w.syncs)
 	}
+	for _, r := range w.starts {
+		if !r.starts.requested.Swap(true) {
+			r.set.opts.StoreStart(r)
+		}
+	}
 	for _, watch := range w.watches {
 		watch.notify()
 	}
 	clear(w.watches)
 	clear(w.syncs)
-	w.watches, w.syncs = w.watches[:0], w.syncs[:0]
+	clear(w.starts)
+	w.watches, w.syncs, w.starts = w.watches[:0], w.syncs[:0], w.starts[:0]
 }

@@ -73,8 +73,9 @@ func (w *world) open() {
 	}
 	w.dir = &Dir{Dir: d, ID: kafka.DirectoryID{7: 77}}
 	w.set = NewSet(Options{
-		Sync: func(leaders []*Replica) { w.unsynced = append(w.unsynced, leaders...) },
-		ID:   self, Dirs: []*Dir{w.dir}, LagMax: 30 * time.Second,
+		StoreStart: func(r *Replica) { StoreStarts([]*Replica{r}) },
+		Sync:       func(leaders []*Replica) { w.unsynced = append(w.unsynced, leaders...) },
+		ID:         self, Dirs: []*Dir{w.dir}, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) TopicConfig { return w.config },
 		Alter:  func(_ *Replica, c *replication.ISRChange) { w.note(func() { w.alters = append(w.alters, c) }) },
 		Failed: func(_ *Replica, err error) { w.note(func() { w.failed = append(w.failed, err) }) },

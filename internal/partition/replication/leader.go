@@ -114,6 +114,7 @@ type Leader struct {
 	// highWatermark is subject to I1 to I3 of the package comment.
 	highWatermark kafka.Offset
 	limit         kafka.Offset // of the high watermark; see Hold
+	requiredStart kafka.Offset // see RequireStart
 	followers     []Progress   // the other replicas, in the order of partition.Replicas
 	// pending is the change that the controller hasn't responded to yet, or nil (I4).
 	pending *ISRChange
@@ -336,7 +337,7 @@ func (l *Leader) FollowerFetched(now time.Time, id kafka.BrokerID, epoch kafka.B
 // live brokers. It returns -1 if one of those followers hasn't reported its log start offset yet.
 //
 // It leaves out a follower that the ISR can spare and that hasn't fetched since it left. That one
-// may have paused fetching because of its disk, and gets the new start before it can join.
+// may have paused fetching because of its disk, and RequireStart keeps it from joining.
 func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 	low := start
 	for i := range l.followers {
@@ -350,6 +351,10 @@ func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 	}
 	return low
 }
+
+// RequireStart keeps a follower from joining the ISR until its log starts at or above an offset.
+// Otherwise it could be elected with records whose deletion has been confirmed.
+func (l *Leader) RequireStart(start kafka.Offset) { l.requiredStart = start }
 
 // HasFollower reports whether a broker is one of the partition's replicas other than the leader.
 func (l *Leader) HasFollower(id kafka.BrokerID) bool { return l.follower(id) != nil }
@@ -388,7 +393,8 @@ func (p *Progress) ahead(q *Progress) bool {
 // all committed records and must have reached the start offset of this epoch. Its broker must be
 // live, and registered with the epoch it fetched with.
 func (l *Leader) mayJoin(f *Progress) bool {
-	return f.EndOffset >= l.highWatermark && f.EndOffset >= l.epochStart && l.eligible(f) && !l.delayed
+	hasDeleted := f.StartOffset >= l.requiredStart || f.StartOffset == kafka.NoOffset // an old version
+	return f.EndOffset >= l.highWatermark && f.EndOffset >= l.epochStart && l.eligible(f) && !l.delayed && hasDeleted
 }
 
 func (l *Leader) eligible(f *Progress) bool {

@@ -9,35 +9,44 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 
-// Syncer runs the syncs that leaders need for flush.messages. Each log directory has a goroutine
-// while it has work. The leaders that arrive during one sync share the next.
+// Syncer runs the syncs that leaders need for flush.messages, and stores the log start offsets that
+// somebody waits for. For each of the two, a log directory has a goroutine while it has work. The
+// replicas that arrive during one sync share the next.
 type Syncer struct {
 	running sync.WaitGroup
 	slow    chan struct{} // has a token for each round that was left behind
 
-	mu      sync.Mutex
-	waiting map[*storage.Dir][]*replica.Replica // has an entry while the goroutine runs
-	stopped bool
+	mu              sync.Mutex
+	waiting, starts queues
+	stopped         bool
 }
+
+// queues has an entry for a directory while its goroutine runs.
+type queues map[*storage.Dir][]*replica.Replica
 
 // NewSyncer returns a Syncer without work.
 func NewSyncer() *Syncer {
-	return &Syncer{slow: make(chan struct{}, slowRounds), waiting: map[*storage.Dir][]*replica.Replica{}}
+	return &Syncer{slow: make(chan struct{}, slowRounds), waiting: queues{}, starts: queues{}}
 }
 
 // Add implements replica.Options.Sync.
-func (s *Syncer) Add(leaders []*replica.Replica) {
+func (s *Syncer) Add(leaders []*replica.Replica) { s.add(s.waiting, s.run, leaders...) }
+
+// StoreStart implements replica.Options.StoreStart.
+func (s *Syncer) StoreStart(r *replica.Replica) { s.add(s.starts, s.storeStarts, r) }
+
+func (s *Syncer) add(q queues, run func(*storage.Dir), replicas ...*replica.Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped {
 		return
 	}
-	for _, r := range leaders {
+	for _, r := range replicas {
 		dir := r.Log().Dir()
-		others, runs := s.waiting[dir]
-		s.waiting[dir] = append(others, r)
+		others, runs := q[dir]
+		q[dir] = append(others, r)
 		if !runs {
-			s.running.Go(func() { s.run(dir) })
+			s.running.Go(func() { run(dir) })
 		}
 	}
 }
@@ -50,7 +59,7 @@ const (
 )
 
 func (s *Syncer) run(dir *storage.Dir) {
-	for leaders := s.take(dir); leaders != nil; leaders = s.take(dir) {
+	for leaders := s.take(s.waiting, dir); leaders != nil; leaders = s.take(s.waiting, dir) {
 		ended := make(chan struct{})
 		s.running.Go(func() {
 			replica.SyncLeaders(time.Now, leaders)
@@ -69,14 +78,45 @@ func (s *Syncer) run(dir *storage.Dir) {
 	}
 }
 
-// take returns the waiting leaders of a directory, or nil if its goroutine must end.
-func (s *Syncer) take(dir *storage.Dir) []*replica.Replica {
+// A write of the starts visits all logs of its directory. So a pause follows that is as long as the
+// write, within these limits. The values are guesses.
+const (
+	minStartsPause = 10 * time.Millisecond
+	maxStartsPause = 100 * time.Millisecond
+)
+
+func (s *Syncer) storeStarts(dir *storage.Dir) {
+	for replicas := s.take(s.starts, dir); replicas != nil; replicas = s.take(s.starts, dir) {
+		for spaceGone(dir) && !s.stopping() {
+			time.Sleep(spacePause)
+		}
+		began := time.Now()
+		replica.StoreStarts(replicas)
+		time.Sleep(min(max(time.Since(began), minStartsPause), maxStartsPause))
+	}
+}
+
+// spaceGone reports whether even the reserve file is used up. A write that waits for space could
+// then take the directory offline, before retention has removed the deleted records.
+func spaceGone(dir *storage.Dir) bool {
+	u := dir.Space().Usage()
+	return u.Full && u.Free+u.Held < checkpointSpace && dir.Err() == nil
+}
+
+func (s *Syncer) stopping() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := s.waiting[dir]
-	s.waiting[dir] = nil
+	return s.stopped
+}
+
+// take returns the waiting replicas of a directory, or nil if its goroutine must end.
+func (s *Syncer) take(q queues, dir *storage.Dir) []*replica.Replica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := q[dir]
+	q[dir] = nil
 	if all == nil {
-		delete(s.waiting, dir)
+		delete(q, dir)
 	}
 	return all
 }

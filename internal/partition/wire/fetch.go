@@ -294,6 +294,7 @@ type FetchPartitionResponse struct {
 	SnapshotEpoch      kafka.LeaderEpoch
 	Border             border.Source        // our own; see extension.FetchBorder
 	GapEpochs          []logfile.EpochStart // our own; see extension.GapEpochs
+	StartCanWait       bool                 // our own; see extension.StartCanWait
 
 	AbortedTransactions  []storage.AbortedTxn // nil means null, as for read_uncommitted
 	PreferredReadReplica kafka.BrokerID       // version 11; -1
@@ -493,6 +494,10 @@ func (p *FetchPartitionResponse) appendTags(b []byte) []byte {
 		for _, e := range p.GapEpochs {
 			b = appendInt64(AppendInt32(b, int32(e.Epoch)), e.Start)
 		}
+	}
+	if p.StartCanWait {
+		b[at]++
+		b = append(AppendUvarint(b, extension.StartCanWait.Tag()), 0)
 	}
 	return b
 }

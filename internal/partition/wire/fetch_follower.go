@@ -207,6 +207,9 @@ func (p *FetchPartitionResponse) decode(d *Decoder, version int16) {
 				p.GapEpochs = append(p.GapEpochs, logfile.EpochStart{Epoch: kafka.LeaderEpoch(d.Int32()), Start: d.Int64()})
 			}
 			d.Skip(size)
+		case extension.StartCanWait.Tag():
+			p.StartCanWait = true
+			d.Skip(size)
 		default:
 			d.Skip(size)
 		}

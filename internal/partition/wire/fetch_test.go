@@ -66,6 +66,21 @@ func TestGapEpochsAreTaggedField(t *testing.T) {
 	}
 }
 
+func TestStartCanWaitIsTaggedField(t *testing.T) {
+	const version = 17
+	var sent, got FetchResponse
+	var r rpc.Response
+	sent.Add("", kafka.TopicID{1}, 0).StartCanWait = true
+	sent.AppendTo(&r, version)
+	if !got.Decode(r.Buf, version, nil) || !got.Topics[0].Partitions[0].StartCanWait {
+		t.Errorf("got %+v", got)
+	}
+	generic := kmsg.FetchResponse{Version: version}
+	if err := generic.ReadFrom(r.Buf); err != nil || !extension.StartCanWait.IsSet(&generic.Topics[0].Partitions[0].UnknownTags) {
+		t.Errorf("kmsg reads %+v, %v", generic, err)
+	}
+}
+
 func TestBorderIsTaggedField(t *testing.T) {
 	const version = 17
 	for _, want := range []border.Source{{}, {Sent: true}, {Offset: 1 << 40, Sent: true, Lost: border.Span{First: 3, End: 5}}} {

@@ -53,4 +53,10 @@ func TestReturningLeaderForgetsTheSourcesOffsets(t *testing.T) {
 	if got := a.deletionsOf(r, stored); !slices.Equal(got, stored) {
 		t.Errorf("the held deletions are %v, want %v", got, stored)
 	}
+	if _, err := r.Log().AdvanceStartOffset(1); err != nil || !slices.Equal(a.deletionsOf(r, stored), stored) {
+		t.Errorf("a deletion is forgotten before its start is stored, %v", err)
+	}
+	if err := r.Log().Dir().Checkpoints().WriteStartOffsets(); err != nil || a.deletionsOf(r, stored) != nil {
+		t.Errorf("a deletion is held after its start is stored, %v", err)
+	}
 }

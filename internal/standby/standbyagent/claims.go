@@ -239,15 +239,15 @@ func (c *claim) hear(log *storage.Log, source kafka.Offset, now int64) {
 		return
 	}
 	epoch, _ := log.EpochAt(source - 1)
-	c.held = standby.MergeDeletions(stillHeld(log, c.held, source), []pair.Deletion{{LogStartOffset: source, LastEpoch: epoch, ObservedAt: max(now, 1)}})
+	c.held = standby.MergeDeletions(stillHeld(log, c.held, log.LogStartOffset(), source), []pair.Deletion{{LogStartOffset: source, LastEpoch: epoch, ObservedAt: max(now, 1)}})
 }
 
-// stillHeld returns the deletions that apply to a log. The source may have lost some, and then its
-// start is lower.
-func stillHeld(log *storage.Log, all []pair.Deletion, source kafka.Offset) (held []pair.Deletion) {
+// stillHeld returns the deletions that apply to a log above an offset. The source may have lost
+// some, and then its start is lower.
+func stillHeld(log *storage.Log, all []pair.Deletion, above, source kafka.Offset) (held []pair.Deletion) {
 	for _, d := range all {
 		d.LogStartOffset = min(replica.DeletedBelow(log, d), source)
-		if d.LogStartOffset > log.LogStartOffset() {
+		if d.LogStartOffset > above {
 			held = append(held, d)
 		}
 	}
@@ -263,7 +263,13 @@ func (a *Agent) deletionsOf(r *replica.Replica, stored []pair.Deletion) []pair.D
 	if p.heard {
 		source = p.sourceStart
 	}
-	return standby.MergeDeletions(stillHeld(r.Log(), stored, source), stillHeld(r.Log(), p.claim.held, source))
+	// A deletion stays in the report until no crash can undo it.
+	done, err := r.LowWatermark()
+	if err != nil {
+		done = r.StoredStart()
+	}
+	done = max(done, 0)
+	return standby.MergeDeletions(stillHeld(r.Log(), stored, done, source), stillHeld(r.Log(), p.claim.held, done, source))
 }
 
 // stableOffsets has the last stable offsets of the compacted logs at a time of the source.

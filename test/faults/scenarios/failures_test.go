@@ -4,6 +4,8 @@ package scenarios
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,6 +32,9 @@ func TestFailures(t *testing.T) {
 		c.run("FirstStopsCleanly", firstStopsCleanly)
 		c.run("BothDieAndLastReturns", func(c *cluster) { bothDie(c, "last", true) })
 		c.run("BothDieAndOtherReturns", func(c *cluster) { bothDie(c, "other", false) })
+		if c.software == peer.Highwater { // Kafka serves the records again
+			c.run("DeletedStayDeleted", deletedStayDeleted)
+		}
 	})
 }
 
@@ -120,6 +125,30 @@ func behindRetention(c *cluster) {
 	c.note(c.tool("leader-election --election-type preferred --topic short --partition 0"))
 	c.expect("state short", "leader=2 isr=0,1,2")
 	c.await("read short 0", kept)
+}
+
+// deletedStayDeleted kills all replicas right after delete-records, and then lets a follower lead.
+// It notes no results.
+func deletedStayDeleted(c *cluster) {
+	c.start(0, 1, 2)
+	c.create("erased", "0:1:2")
+	c.await("state erased", "leader=0 isr=0,1,2")
+	c.must("write erased old 10")
+	file := filepath.Join(c.home, "erased.json")
+	c.check(os.WriteFile(file, []byte(`{"version":1,"partitions":[{"topic":"erased","partition":0,"offset":7}]}`), 0o644))
+	c.tool("delete-records --offset-json-file", file)
+	c.kill(0, 1, 2)
+	c.start(0, 1, 2)
+	leader := c.await("state erased", `leader=\d isr=0,1,2`)[len("leader=")] - '0'
+	f := func() {
+		if got := c.await("read erased 0", `old:\d-9`); got != "old:7-9" {
+			c.t.Errorf("the leader has %s", got)
+		}
+	}
+	f()
+	c.kill(int(leader))
+	c.await("state erased", `leader=\d isr=\d,\d`)
+	f()
 }
 
 // oneAfterTheOther kills broker 0 and then broker 1, and broker 0 returns first. For the topic

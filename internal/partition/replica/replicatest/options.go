@@ -24,7 +24,8 @@ func Options(t testing.TB, id kafka.BrokerID) replica.Options {
 		Sync: func(leaders []*replica.Replica) {
 			replica.SyncLeaders(func() time.Time { return time.Time{} }, leaders)
 		},
-		ID: id, Dirs: []*replica.Dir{Dir(t, memfs.New(), "/d", metadatatest.Directory)}, LagMax: 30 * time.Second,
+		StoreStart: func(r *replica.Replica) { replica.StoreStarts([]*replica.Replica{r}) },
+		ID:         id, Dirs: []*replica.Dir{Dir(t, memfs.New(), "/d", metadatatest.Directory)}, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) replica.TopicConfig {
 			return replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}
 		},

@@ -1,0 +1,128 @@
+package replica
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs/memfs"
+)
+
+// holdStarts delays the writes of starts. Its result runs them, and returns how many replicas have
+// asked for one.
+func (w *world) holdStarts() (store func() int) {
+	var waiting []*Replica
+	w.set.opts.StoreStart = func(r *Replica) { waiting = append(waiting, r) }
+	return func() int {
+		all := waiting
+		waiting = nil
+		StoreStarts(all)
+		return len(all)
+	}
+}
+
+func deleteBelow(t *testing.T, r *Replica, offset kafka.Offset) *sent {
+	t.Helper()
+	s := new(sent)
+	s.acks.Reset(1, func() {})
+	s.ack = s.acks.Add()
+	if _, err := r.DeleteRecords(t0, offset, s.ack); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestDeletionsWaitForOneWrite(t *testing.T) {
+	w := newWorld(t)
+	store := w.holdStarts()
+	w.apply(topicRecord(1, "a"), partitionRecord(1, 0, self), partitionRecord(1, 1, self))
+	first, second := w.get("a", 0), w.get("a", 1)
+	for _, r := range []*Replica{first, second} {
+		appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
+	}
+	all := []*sent{deleteBelow(t, first, 3), deleteBelow(t, second, 3), deleteBelow(t, first, 3)} // one is repeated
+	for _, s := range all {
+		wantState(t, "before the write", s, "open")
+	}
+	writes := 0
+	w.fsys.SetFault(func(op memfs.Op) error {
+		if op.Kind == memfs.OpSync {
+			writes++
+		}
+		return nil
+	})
+	if n := store(); n != 2 || writes != 1 {
+		t.Errorf("%d syncs of files for %d replicas", writes, n)
+	}
+	for _, s := range append(all, deleteBelow(t, first, 2)) {
+		wantState(t, "after the write", s, "ok")
+	}
+	if store() != 0 {
+		t.Error("a stored start is written again")
+	}
+
+	failing := deleteBelow(t, first, 4)
+	w.fsys.SetFault(func(memfs.Op) error { return syscall.EIO })
+	store()
+	_, err := failing.ack.Result()
+	wantErr(t, "after a failed write", err, kerr.KafkaStorageError)
+}
+
+// A start that retention has moved is stored only once a deletion waits for it.
+func TestStartThatCanWait(t *testing.T) {
+	w := newWorld(t)
+	store := w.holdStarts()
+	r := w.led(2)
+	appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
+	f := func(wantAwaited, wantCanWait bool, wantWrites int) {
+		t.Helper()
+		out, err := w.fetch(r, 2, 5)
+		if n := store(); err != nil || out.StartAwaited != wantAwaited || out.StartCanWait != wantCanWait || n != wantWrites {
+			t.Errorf("awaited %v, can wait %v, %d writes, %v", out.StartAwaited, out.StartCanWait, n, err)
+		}
+	}
+	f(false, false, 0)
+	wantErr(t, "retention", r.AdvanceStart(kafka.NoLeaderEpoch, 2), nil)
+	f(false, true, 0)
+	s := deleteBelow(t, r, 2)
+	f(true, false, 1)
+	wantState(t, "before the follower has stored it", s, "open")
+
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+	follow := func(canWait bool, wantStored kafka.Offset) {
+		t.Helper()
+		at, _ := r.Position()
+		err := r.AppendFetched(t0, at, Fetched{HighWatermark: 5, LogStart: 4, StartCanWait: canWait})
+		store()
+		if err != nil || r.Log().LogStartOffset() != 4 || r.StoredStart() != wantStored {
+			t.Errorf("start %d, stored %d, %v", r.Log().LogStartOffset(), r.StoredStart(), err)
+		}
+	}
+	follow(true, 2)
+	follow(false, 4)
+}
+
+// A follower that was away would otherwise be elected with the deleted records.
+func TestJoinNeedsStoredStart(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2, 3)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.ISR = []int32{self, 2} }))
+	appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
+	f := func(follower kafka.BrokerID, start kafka.Offset, wantAlters int) {
+		t.Helper()
+		var out Read
+		q := ReadRequest{Offset: 5, LogStart: start, LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
+		err := r.Read(t0, Reader{Follower: follower, FollowerEpoch: -1}, q, &out)
+		if err != nil || len(w.alters) != wantAlters {
+			t.Errorf("%d changes of the ISR, %v", len(w.alters), err)
+		}
+	}
+	f(2, 0, 0)
+	s := deleteBelow(t, r, 3)
+	f(2, 3, 0)
+	wantState(t, "without the follower that is away", s, "ok")
+	f(3, 0, 0)
+	f(3, 3, 1)
+}
