@@ -218,13 +218,14 @@ func (c *Chain) fromWebIdentity() (Identity, error) {
 	// As in AWS's CLI, the role of a named profile comes before the one that EKS gives to a pod,
 	// unless it has a web identity too. A profile that can't be read may have a role.
 	if profileFrom != "" && c.chosen == "" && c.precedesProfile(WebIdentity) {
-		p, err := loadProfile(credentialKeys, "")
-		bothHaveRoles := arn != "" && p.WebIdentityTokenFile != ""
-		if err != nil || (hasRole(&p.SharedConfig) && !bothHaveRoles) {
+		_, _, p, err := selected()
+		bothHaveRoles := arn != "" && p["web_identity_token_file"] != ""
+		if err != nil || (p["role_arn"] != "" && !bothHaveRoles) {
 			return Identity{}, errAbsent
 		}
 	}
-	id, err := fromToken(file, arn, cmp.Or(value("AWS_REGION"), c.region))
+	r := role{arn: arn, session: value("AWS_ROLE_SESSION_NAME"), region: cmp.Or(value("AWS_REGION"), c.region)}
+	id, err := r.withToken(file)
 	id.Origin = "the web identity in " + fileFrom
 	if arn != "" {
 		id.Origin = "the role " + arn + ", with " + id.Origin

@@ -3,9 +3,10 @@
 // A source is absent, usable or unusable. Only an absent one is passed over. An unusable one is an
 // error, because the next source would sign as somebody else. No error quotes a secret.
 //
-// AWS's library parses the profiles, which reach it through filter.go, and builds their providers.
-// The order of the sources is ours, because the library knows neither Java's options nor its single
-// providers, and ends at the machine's role whenever it finds nothing else.
+// AWS's library talks to AWS's services, but its config module isn't used. That module skips a file
+// or a line that it can't read, and then takes the machine's role. It rejects settings of other AWS
+// tools, such as retry_mode = legacy, and it needs a shell for credential_process. Guarding against
+// all that takes more code than reading the files.
 //
-// The package keeps no keys, and its goroutines end with a call. Start reading at Chain.Choose.
+// The package keeps no keys, and its calls leave no goroutines. Start reading at Chain.Choose.
 package awsconf

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
@@ -37,18 +36,20 @@ func ProfileEndpoint(service string) (Endpoint, error) {
 	if isTrue(variable(ignoreVariable)) {
 		return Endpoint{}, nil
 	}
-	p, err := loadProfile(serverKeys, service)
+	f, name, p, err := selected()
 	if err = cmp.Or(checkOptions(), err); err != nil {
 		return Endpoint{}, fmt.Errorf("find the endpoint of %s: %w", strings.ToUpper(service), err)
 	}
-	if p.ServicesSectionName != "" && p.Services.ServiceValues == nil {
-		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", p.name, p.ServicesSectionName)
+	services := f.sections["services "+p["services"]]
+	if p["services"] != "" && services == nil {
+		return Endpoint{}, fmt.Errorf("the profile %q names services, but the config file has no [services %s]", name, p["services"])
 	}
-	text := cmp.Or(p.Services.ServiceValues[service]["endpoint_url"], p.BaseEndpoint)
-	if text == "" || (variable(ignoreVariable) == "" && aws.ToBool(p.IgnoreConfiguredEndpoints)) {
+	// Other providers of S3 often advise the second form, which comes from a plug-in of AWS's CLI.
+	text := cmp.Or(services[service+".endpoint_url"], p[service+".endpoint_url"], p["endpoint_url"])
+	if text == "" || isTrue(cmp.Or(variable(ignoreVariable), p["ignore_configured_endpoint_urls"])) {
 		return Endpoint{}, nil
 	}
-	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", p.name)}, nil
+	return Endpoint{text, fmt.Sprintf("endpoint_url of the profile %q", name)}, nil
 }
 
 // S3Host returns AWS's server for a region. China and some other regions have domains of their own,

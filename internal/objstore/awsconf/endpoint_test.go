@@ -35,7 +35,7 @@ func TestEndpoints(t *testing.T) {
 	f("", all+"retry_mode = legacy|role_arn = r|source_profile = gone", "http://all <nil>")
 	f("", "credential_source = Ec2InstanceMetadata|"+one, "http://one <nil>")
 	f("", "sts =|  endpoint_url = http://nested # a|"+all, "http://nested <nil>")
-	f("", "[Default]|sts =|  endpoint_url = http://nested", "write [default]")
+	f("", "[Default]|sts =|  endpoint_url = http://nested", "http://nested")
 	f("", "services = s", "no [services s]")
 	f("", "endpoint_url = all", "is not the URL")
 	f("PROFILE=b", "", `the profile "b"`)

@@ -19,10 +19,7 @@ func TestHangingProcessEndsWithItsChildren(t *testing.T) {
 	defer cancel()
 	ended := make(chan error)
 	go func() {
-		id, err := fromProcess("sleep 3600 > " + pipe + " & wait")
-		if err == nil {
-			_, err = id.fetch(ctx, nil)
-		}
+		_, err := run(ctx, []string{"/bin/sh", "-c", `sleep 3600 > "$0" & wait`, pipe})
 		ended <- err
 	}()
 	child, err := os.Open(pipe)
@@ -49,7 +46,7 @@ func TestProcessGetsNoInput(t *testing.T) {
 	w.Close()
 	defer func(stdin *os.File) { os.Stdin = stdin }(os.Stdin)
 	os.Stdin = r
-	const process = `credential_process = /bin/sh "$HOME/a b/keys" $(cat)`
+	const process = `credential_process = /bin/sh -c '/bin/sh "$HOME/a b/keys" $(cat)'`
 	check(t, "", "[default]\n"+process, "", "process")
 	check(t, "", "[default]\nrole_arn = r\n"+process, "", "r<process")
 }

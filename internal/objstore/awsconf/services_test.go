@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/objstore/awsconf/awstest"
 )
 
-// AWS's library calls some services in a goroutine of its own, where a panic can't be recovered.
+// AWS's library panics on some of these answers.
 func TestAnswersWithoutAKey(t *testing.T) {
 	const sso = "sso_account_id = 1\nsso_role_name = r\nsso_region = a\nsso_start_url = work\n"
 	profiles := []string{

@@ -97,8 +97,7 @@ func Serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprint(w, "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>")
 	case r.Method == "POST":
-		seconds := strings.TrimPrefix(r.FormValue("DurationSeconds"), "3600") // STS's default
-		id := r.FormValue("RoleArn") + r.FormValue("ExternalId") + seconds + "&lt;" + cmp.Or(r.FormValue("WebIdentityToken"), strings.ReplaceAll(Signer(r), "<", "&lt;"))
+		id := r.FormValue("RoleArn") + r.FormValue("ExternalId") + r.FormValue("DurationSeconds") + "&lt;" + cmp.Or(r.FormValue("WebIdentityToken"), strings.ReplaceAll(Signer(r), "<", "&lt;"))
 		fmt.Fprintf(w, "<%sResponse><%[1]sResult><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey>"+
 			"<SessionToken>token</SessionToken><Expiration>%s</Expiration></Credentials></%[1]sResult></%[1]sResponse>", r.FormValue("Action"), id, Secret, expiry)
 	case name == "token", name == "security-credentials":
