@@ -1,7 +1,7 @@
 package storage
 
 // This file gathers the facts from which package recovery decides where a log ends, and carries out
-// its verdicts. A fact that costs a read is only gathered where it can matter.
+// its verdicts. A fact that costs a read is left out in the usual cases that ignore it.
 
 import (
 	"errors"
@@ -96,7 +96,7 @@ func (l *opening) endAtBadBatch(p *recoveryPass, cause error) (recovery.Tail, er
 func (l *opening) badBatchOf(p *recoveryPass) (b recovery.BadBatch, err error) {
 	b = recovery.BadBatch{Offset: p.next, InSyncedSegment: p.below, InLastSegment: p.s == l.segments[len(l.segments)-1]}
 	synced := l.facts().Synced(b)
-	if (synced && b.InLastSegment) || (!synced && l.metadata) {
+	if (synced && b.InLastSegment && l.isReplica()) || (!synced && l.metadata) {
 		if b.Incomplete, err = p.s.EndsInsideBatch(p.f, p.next, p.pos, p.size); err != nil {
 			return b, err
 		}
