@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/tiered"
@@ -39,6 +40,7 @@ func TestTieredEndingWithUnknowns(t *testing.T) {
 	f("unheard disk", (*tiering).endAfterLosingUnheardCopy)
 	f("heard disks", (*tiering).endWithoutWaiting)
 	f("findings", (*tiering).endInPlainSight)
+	f("records that nobody has", (*tiering).resumeAndSkipLost)
 	f("compaction", (*tiering).endBeforeCompaction)
 	f("unread catalogue", (*tiering).endAndLoseCatalog)
 }
@@ -422,6 +424,53 @@ func (m *tiering) endWithoutAnyCopy() {
 	require(log.Damage() == nil && m.stored(all[0]) != nil, "T16: records that the store has are given up")
 	m.deleteRecords(short, end)
 	m.requireEnded()
+}
+
+// resumeAndSkipLost switches tiering on again while an empty segment stands in for the records that
+// a follower lacks. The store then loses the last copy of one, and skip-lost must be the way out.
+func (m *tiering) resumeAndSkipLost() {
+	full, short := m.stopUploads()
+	log := full.tiered().Log()
+	all := m.last(log).from(log.LogStartOffset())
+	lost := all[len(all)/2]
+	loseObjects := func() {
+		for s := m.stored(lost); s != nil; s = m.stored(lost) {
+			m.loseObjects(s)
+		}
+	}
+	loseObjects()
+	m.set("remote.storage.enable", false)
+	for waited := time.Duration(0); short.tiered().Log().Damage() == nil; waited += time.Millisecond {
+		require(waited < time.Minute, "n%d has no stand-in", short.id)
+		m.sleep(time.Millisecond) // the repair must not end first
+	}
+	m.stop(short)
+	m.keepsAll = false
+	m.set("remote.storage.enable", true)
+	m.set("remote.log.copy.disable", false)
+	m.set("local.retention.bytes", 0)
+	others := slices.DeleteFunc(slices.Clone(m.brokers), func(n *raftNode) bool { return n == short })
+	m.awaitDropped(all[len(all)-1].BaseOffset(), others...)
+	loseObjects()
+	m.revive()
+	m.sleep(10 * time.Second)
+
+	q := tieredmsg.Skip{Topic: tieredTopic, First: lost.BaseOffset(), Last: lost.LastOffset()}
+	for _, n := range m.brokers {
+		for _, r := range m.askLoss(n, q).Readable {
+			require(r.First > q.First || r.Last < q.First, "T15: n%d claims to have offset %d, which is lost", n.id, q.First)
+		}
+	}
+	gone := m.askLoss(m.leader(), q).Lost
+	require(len(gone) == 1, "T15: the leader reports %v as lost", gone)
+	q.First, q.Last, q.Drop, m.skipping = gone[0].First, gone[0].Last, true, true
+	m.givenUp = &gone[0]
+	m.askLoss(m.leader(), q)
+	m.skipping = false
+	m.awaitFullISR()
+	m.await("whole replicas", m.damage)
+	m.awaitDropped(all[len(all)-1].BaseOffset(), short)
+	require(log.LogStartOffset() < all[0].NextOffset(), "T15: the records before the lost ones are gone too")
 }
 
 // endUnderKafka deletes the objects at once, as a leader that runs Kafka does.

@@ -97,10 +97,12 @@ func (m *tiering) checkDropped(n *raftNode, b *linkedBatch) {
 			return
 		}
 	}
-	require(m.isReleased(b), "T9: n%d has dropped offset %d without finding it in the store", n.id, b.LastOffset())
+	givenUp := m.givenUp != nil && m.givenUp.Overlaps(tieredmsg.Range{First: b.BaseOffset(), Last: b.LastOffset()})
+	require(givenUp || m.isReleased(b), "T9: n%d has dropped offset %d without finding it in the store", n.id, b.LastOffset())
 }
 
-// giveUpLost does what the runbook advises for records that neither the store nor a replica has.
+// giveUpLost deletes the log up to the last record that neither the store nor a replica has.
+// skipLostObject and resumeAndSkipLost take the other way out.
 func (m *tiering) giveUpLost() {
 	if len(m.tier.lost) == 0 {
 		return

@@ -48,6 +48,7 @@ type reuseOracle struct {
 	began      kafka.LeaderEpoch // the first epoch of that leader
 	standIns   map[kafka.UUID]bool
 	skipping   bool
+	givenUp    *tieredmsg.Range // by skip-lost, if a replica may have an empty stand-in for it
 	undeleted  bool
 }
 

@@ -174,8 +174,34 @@ func (m *Manager) rounds(n int) time.Duration {
 	return duration.Of(n, m.o.Config().RemoteLogManagerTaskInterval())
 }
 
+// onDisk returns the offsets that this replica has, even if their batches are damaged.
+func (k *outlook) onDisk() (spans []tiered.Span) {
+	from := k.LocalStart
+	for _, gap := range append(slices.Clone(k.absent), tiered.Span{From: k.epochs.End}) {
+		if from < gap.From {
+			spans = append(spans, tiered.Span{From: from, End: gap.From})
+		}
+		from = max(from, gap.End)
+	}
+	return spans
+}
+
 // onlyLocal returns the local records whose upload is missing.
-func (k *outlook) onlyLocal() []tiered.Span { return k.Unreadable(k.LocalStart, k.epochs.End) }
+func (k *outlook) onlyLocal() (spans []tiered.Span) {
+	for _, p := range k.onDisk() {
+		spans = append(spans, k.Unreadable(p.From, p.End)...)
+	}
+	return spans
+}
+
+// missing returns the records that are neither on this disk nor in the store.
+func (k *outlook) missing() []tiered.Span {
+	spans := k.served().Unreadable(k.Start, k.LocalStart)
+	for _, p := range k.absent {
+		spans = append(spans, k.served().Unreadable(max(p.From, k.LocalStart), p.End)...)
+	}
+	return spans
+}
 
 // mustReplace reports whether a replica should upload records again now. A follower does that too,
 // because the leader may have dropped its copy before the loss.

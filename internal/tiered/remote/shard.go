@@ -180,6 +180,9 @@ type outlook struct {
 	log      *storage.Log
 	revision uint64         // the rest may be wrong once the log has another
 	epochs   tiered.History // up to the log's end
+	// absent has the ascending offsets above the local start for which the disk has no bytes: those
+	// of a lost segment, or of an empty one that stands in for records until a repair brings them.
+	absent []tiered.Span
 }
 
 // look returns what is known about a log now.
@@ -193,6 +196,9 @@ func (m *Manager) lookAt(log *storage.Log, topic kafka.TopicID, revision uint64)
 	var damaged []tieredmsg.Range
 	for _, d := range log.Damage() { // before the epochs, which a repair may correct
 		damaged = append(damaged, tieredmsg.Range{First: d.First, Last: d.End - 1})
+		if d.From == d.To {
+			k.absent = append(k.absent, tiered.Span{From: d.First, End: d.End})
+		}
 	}
 	k.epochs.End = log.EndOffset()
 	k.epochs.Epochs = fromFile(log.Epochs())

@@ -43,7 +43,7 @@ func (m *Manager) skipLost(ctx context.Context, r *replica.Replica, q tieredmsg.
 		return loss, err
 	}
 	gaps := k.Gaps(k.Marks)
-	loss.Lost, loss.Unlisted = touching(append(k.served().Unreadable(k.Start, k.LocalStart), gaps...), asked), touching(gaps, asked)
+	loss.Lost, loss.Unlisted = touching(append(k.missing(), gaps...), asked), touching(gaps, asked)
 	loss.Readable = touching(k.readable(), asked)
 	if leads, _ := r.Leads(); !leads && q.Drop {
 		return loss, kerr.NotLeaderOrFollower
@@ -109,10 +109,7 @@ func (k *outlook) served() *tiered.View { return &tiered.View{Spans: k.Spans} }
 
 func (k *outlook) readable() []tiered.Span {
 	spans := slices.DeleteFunc(slices.Clone(k.Spans), func(p tiered.Span) bool { return p.Missing })
-	if k.LocalStart < k.epochs.End {
-		spans = append(spans, tiered.Span{From: k.LocalStart, End: k.epochs.End})
-	}
-	return spans
+	return append(spans, k.onDisk()...)
 }
 
 // touching joins spans, and returns those that overlap a range.

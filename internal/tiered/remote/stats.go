@@ -177,9 +177,6 @@ func (m *Manager) roundFindings(r *replica.Replica) tieredmsg.Findings {
 	return tieredmsg.Findings{}
 }
 
-// missing returns the records that are neither on this disk nor in the store.
-func (k *outlook) missing() []tiered.Span { return k.served().Unreadable(k.Start, k.LocalStart) }
-
 func (m *Manager) noteFindings(t *task) {
 	k, err := m.look(t.replica.Log())
 	if err != nil {
