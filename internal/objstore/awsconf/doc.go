@@ -6,7 +6,7 @@
 // AWS's library talks to AWS's services, but its config module isn't used. That module skips a file
 // or a line that it can't read, and then takes the machine's role. It rejects settings of other AWS
 // tools, such as retry_mode = legacy, and it needs a shell for credential_process. Guarding against
-// all that takes more code than reading the files.
+// all that takes as much code as reading the files.
 //
 // The package keeps no keys, and its calls leave no goroutines. Start reading at Chain.Choose.
 package awsconf
