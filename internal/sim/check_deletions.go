@@ -56,16 +56,21 @@ func (k *partitionCheck) forgetErasures(b kafka.BrokerID) {
 }
 
 // checkErasure checks a replica of the ISR, or one that has just been opened. Each may be elected.
-func (k *partitionCheck) checkErasure(b *broker, r *replica.Replica, opened bool) {
-	id := r.Partition().Partition
+func (k *partitionCheck) checkErasure(b *broker, r *replica.Replica, p *progress, opened bool) {
+	id, log := r.Partition().Partition, r.Log()
+	// A crash may come at any time, so only a start counts that was stored, or read from the disk.
+	if opened {
+		p.storedStart = log.LogStartOffset()
+	}
+	p.storedStart = min(max(p.storedStart, log.StoredStartOffset()), log.LogStartOffset())
 	e := k.erasures[id]
 	if e == nil || !slices.Contains(e.bound, b.n.id) {
 		return
 	}
 	state, _ := k.partition(id)
-	start, end := r.Log().LogStartOffset(), r.Log().EndOffset()
+	start, end := p.storedStart, log.EndOffset()
 	hasRecords, leads := start < end && (opened || state.InISR(b.n.id)), state.Leader == b.n.id
 	if start < e.below && (hasRecords || leads) {
-		k.c.w.Fail("D29", "node %d has offsets %d to %d of %v, although those below %d were deleted", b.n.id, start, end, r.Partition(), e.below)
+		k.c.w.Fail("D29", "after a crash, node %d has offsets %d to %d of %v, although those below %d were deleted", b.n.id, start, end, r.Partition(), e.below)
 	}
 }

@@ -58,6 +58,7 @@ type written struct {
 }
 
 type progress struct {
+	storedStart   kafka.Offset // see checkErasure
 	longest       kafka.Offset // the highest log end offset
 	highWatermark kafka.Offset
 	leads         kafka.LeaderEpoch // the epoch in which it leads, or -1
@@ -220,12 +221,12 @@ func (k *partitionCheck) look(b *broker) {
 			}
 			continue
 		}
-		p := k.replicas[r]
-		k.checkErasure(b, r, p == nil)
-		if p == nil {
+		p, known := k.replicas[r]
+		if !known {
 			p = &progress{leads: -1}
 			k.replicas[r] = p
 		}
+		k.checkErasure(b, r, p, !known)
 		id := r.Partition().Partition
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {

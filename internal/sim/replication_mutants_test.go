@@ -121,10 +121,7 @@ var replicationMutants = []mutantOf[func(*RaftConfig, *DataConfig)]{
 	}, erasing},
 	{"JoinWithDeleted", "a follower joins the ISR only without the deleted records", []mutant.Edit{
 		{"partition/replication/leader.go", `f.StartOffset >= l.requiredStart`, `true`},
-	}, func(c *RaftConfig, d *DataConfig) {
-		erasing(c, d)
-		c.PowerCut, c.CrashEvery, d.Operations.Stall, d.Silences = false, time.Second, 3*time.Second, defaultSilence
-	}},
+	}, erasing},
 	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
 		{"log/storage/retention.go", `:= hw < next`, `:= hw < 0`},
 	}, deleting},

@@ -26,6 +26,7 @@ var meantByLeader = []meant{
 	{`^produce/twice: `, "Both batches for a partition that is named twice are written."},
 	{`^follow/(diverging|below-high-watermark|inside-batch): `, "We cut whole batches."},
 	{`^follow/(log-start-high|overlap|repeated|gap-large-inside|fenced): `, "A partition that can't be copied is tried again."},
+	{`^follow/log-start: 2 asked within=400 answer.request.(maxWaitMs|topics.*logStartOffset): `, "A follower reports a new log start only when it has stored it, and asks with a short wait until then."},
 	{`^follow/overlap-inside: `, "Of two batches that overlap, either may have a damaged offset. Neither is copied."},
 	{`^follow/gaps: `, "A last batch after a gap is asked for again, so that the leader checks its offset. The script doesn't send it twice."},
 	{`^follow/(range-errors|hangs|error-.*): 2 asked.* after 800: recorded true, now false$`, "A partition that can't be copied is tried again sooner."},
