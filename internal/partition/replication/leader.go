@@ -333,8 +333,8 @@ func (l *Leader) FollowerFetched(now time.Time, id kafka.BrokerID, epoch kafka.B
 	return e, nil
 }
 
-// LowWatermark returns the smallest log start offset of the leader (start) and the followers on
-// live brokers. It returns -1 if one of those followers hasn't reported its log start offset yet.
+// LowWatermark returns the smallest log start offset of the leader (start) and the followers in
+// the ISR or on live brokers. It returns -1 if one of those hasn't reported its start yet.
 //
 // It leaves out a follower that the ISR can spare and that hasn't fetched since it left. That one
 // may have paused fetching because of its disk, and RequireStart keeps it from joining.
@@ -344,7 +344,8 @@ func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 		f := &l.followers[i]
 		idle := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && l.Suffices(l.partition.ISR)
 		if f.StartOffset < low && !idle {
-			if b, ok := l.opts.Cluster(f.ID); ok && !b.Fenced {
+			// A member of the ISR may be elected, whatever this broker has heard of it.
+			if b, ok := l.opts.Cluster(f.ID); (ok && !b.Fenced) || l.inMaximalISR(f.ID) {
 				low = f.StartOffset
 			}
 		}

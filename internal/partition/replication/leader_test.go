@@ -422,6 +422,16 @@ func TestLowWatermark(t *testing.T) {
 	f(ids{1, 2, 3}, 2, false, -1)
 }
 
+// The leader's metadata may be older than the controller's answer that has added a follower.
+func TestLowWatermarkWithFencedISR(t *testing.T) {
+	fenced := func(id kafka.BrokerID) (Broker, bool) { return Broker{Epoch: 7, Fenced: id == 3}, true }
+	l := leader(t, ids{1, 2, 3}, 2, 10, 10, fenced)
+	fetched(t, l, at(1), 2, 7, 10, 5, 10)
+	if got := l.LowWatermark(5); got != -1 {
+		t.Errorf("low watermark %d without a member of the ISR", got)
+	}
+}
+
 // A follower's fetches matter until everything is committed, because each may advance the high
 // watermark.
 func TestSettled(t *testing.T) {
