@@ -42,7 +42,7 @@ type witness struct {
 	t    *testing.T
 	last string // the signer and the host of the last request
 
-	refusals int // so many of the next requests are told that their key has expired
+	refusals int // so many of the next requests fail with an expired key
 }
 
 func newWitness(t *testing.T, endpoint *url.URL, c Credentials) *witness {
