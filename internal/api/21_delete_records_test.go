@@ -169,7 +169,7 @@ func TestDeleteRecordsWaits(t *testing.T) {
 }
 
 // A deletion that arrives between two fetches doesn't wait for a long poll, even if the follower
-// already has that start from retention. The follower is told only once.
+// already has that start from retention. The leader asks it only once.
 func TestDeleteRecordsBetweenFetches(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, "a", 1, 1, 2)
