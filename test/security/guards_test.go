@@ -32,7 +32,7 @@ func TestGuards(t *testing.T) {
 	f("2026-35554", "a buffer returns to its pool after its last use", "TestEcho",
 		"transport/server/response.go", `c.l.metrics.Flushes.Add(1)`, `c.out.put()`)
 	f("2023-25194", "only known login modules are accepted", "TestRefusedSettings",
-		"security/saslconf/properties.go", "if i < 0 {\n\t\treturn nil, fmt.Errorf(\"%s: the login", "if i = max(i, 0); false {\nreturn nil, fmt.Errorf(\"%s: the login")
+		"security/saslconf/properties.go", "if i < 0 {\n\t\treturn module{}, \"\", fmt.Errorf(\"%s: the login", "if i = max(i, 0); false {\nreturn module{}, \"\", fmt.Errorf(\"%s: the login")
 	f("2025-27817", "a dynamic config can't name any file or URL", "TestRefusedSettings",
 		"security/saslconf/provider.go", `p.Trusted != nil &&`, `false &&`)
 	f("2024-56128", "SCRAM's final message must have the right nonce", "TestScram",
