@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 
@@ -125,4 +126,43 @@ func TestJoinNeedsStoredStart(t *testing.T) {
 	wantState(t, "without the follower that is away", s, "ok")
 	f(3, 0, 0)
 	f(3, 3, 1)
+}
+
+// After retention, a follower reports an older start than it has. It would refuse the consumer,
+// which would come back to the leader, again and again.
+func TestNoRedirectBelowTheStart(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	appendTo(t, r, 1, batch(t, 5, t0.UnixMilli(), -1, 0))
+	w.fetch(r, 2, 5)
+	wantErr(t, "retention", r.AdvanceStart(kafka.NoLeaderEpoch, 3), nil)
+	w.fetch(r, 2, 5)
+	for offset, want := range map[kafka.Offset]kafka.BrokerID{2: kafka.NoBroker, 3: 2} {
+		got, err := r.ReadReplica(offset, kafka.NoLeaderEpoch, func(kafka.BrokerID) bool { return true }, new(Read))
+		if got != want || err != nil {
+			t.Errorf("a consumer at %d is sent to broker %d (%v), want %d", offset, got, err, want)
+		}
+	}
+}
+
+// An unclean leader may write new records below the start of a follower's empty log. That follower
+// must copy them, or it would delete them on all replicas when it leads.
+func TestEmptyLogAheadOfUncleanLeader(t *testing.T) {
+	f := func(isr []int32, wantStart kafka.Offset, want error) {
+		t.Helper()
+		w := newWorld(t)
+		r := w.led(2)
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.ISR = isr }))
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 2, []int32{2} }))
+		wantErr(t, "emptying", r.Log().TruncateFullyAndStartAt(100, kafka.NoOffset, t0), nil)
+		at, _ := r.Position()
+		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: 150, LogStart: 10}); !errors.Is(err, want) {
+			t.Errorf("after the ISR %v, the fetch returns %v, want %v", isr, err, want)
+		}
+		if next, _ := r.Position(); next.LogStart != wantStart || next.Offset != wantStart || r.HighWatermark() != wantStart {
+			t.Errorf("after the ISR %v, the next fetch is %+v, want offset %d", isr, next, wantStart)
+		}
+	}
+	f([]int32{self}, 10, ErrSuperseded)
+	f([]int32{self, 2}, 100, nil) // a clean leader only lacks a deletion that was never answered
 }

@@ -119,6 +119,9 @@ func (f Fetched) source(log *storage.Log) border.Source {
 //   - storage.ErrFull, or a *kerr.Error if the log awaits a repair; the high watermark and the log
 //     start offset were applied all the same
 func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
+	if r.emptyAheadOf(p, f.LogStart) {
+		return cmp.Or(r.restartAt(now, p, f.LogStart), ErrSuperseded)
+	}
 	var v *record.Validated
 	if len(f.Records) > 0 {
 		o := fetchOptions.Get().(*record.Options)
@@ -219,6 +222,28 @@ func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart k
 	fetchedInEpoch := r.fetchedIn != nil && r.fetchedIn.epoch == p.LeaderEpoch
 	verified := p.LastEpoch == p.LeaderEpoch || fetchedInEpoch
 	return !verified
+}
+
+// emptyAheadOf reports whether the log is empty, and begins after records that an unclean leader
+// may have written since. It has no epoch from which the leader could see that. If it kept its
+// start, it would delete those records on all replicas when it leads.
+func (r *Replica) emptyAheadOf(p Position, leaderStart kafka.Offset) bool {
+	empty := p.LogStart == p.Offset && p.LastEpoch == kafka.NoLeaderEpoch
+	if !empty || leaderStart < 0 || leaderStart >= p.LogStart {
+		return false
+	}
+	state, _ := r.state()
+	return state.CleanSince > 0
+}
+
+// restartAt empties the log of a follower that is still at p, and lets it begin at start.
+func (r *Replica) restartAt(now time.Time, p Position, start kafka.Offset) error {
+	return r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
+		if !r.isAt(p) {
+			return ErrSuperseded
+		}
+		return log.TruncateFullyAndStartAt(start, kafka.NoOffset, now)
+	})
 }
 
 // appendCopy appends batches received from the leader. After DeleteRecords, the leader's log start

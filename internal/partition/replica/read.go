@@ -88,7 +88,8 @@ func (r *Replica) ReadReplica(offset kafka.Offset, epoch kafka.LeaderEpoch, near
 	if !r.lockUnlessStalled() {
 		return id, nil
 	}
-	if r.leader != nil {
+	// After retention, a follower's reported start is older than the one from which it serves.
+	if r.leader != nil && offset >= r.Log().LogStartOffset() {
 		id = r.leader.ReadReplica(offset, near)
 	}
 	r.mu.Unlock()
