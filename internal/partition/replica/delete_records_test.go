@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
@@ -165,4 +166,27 @@ func TestEmptyLogAheadOfUncleanLeader(t *testing.T) {
 	}
 	f([]int32{self}, 10, ErrSuperseded)
 	f([]int32{self, 2}, 100, nil) // a clean leader only lacks a deletion that was never answered
+}
+
+// Once the controller has heard of a copy, a restart may take it for the log. So a deletion needs
+// its stored start too, also while a throttled move has fallen behind again.
+func TestDeletionDuringSlowMove(t *testing.T) {
+	m := newMover(t)
+	must.Succeed(t, m.open())
+	must.Succeed(t, m.writes(5))
+	must.Succeed(t, m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t"}, "/b"))
+	for m.step() {
+	}
+	must.Succeed(t, m.writes(50))
+	m.controller()
+
+	r := m.replica(0)
+	deletion := deleteBelow(t, r, 3)
+	StoreStarts([]*Replica{r})
+	wantState(t, "before the move's next step", deletion, "open")
+	m.step()
+	if r.movesTo() == nil {
+		t.Fatal("the move has caught up")
+	}
+	wantState(t, "after it", deletion, "ok")
 }

@@ -148,6 +148,10 @@ func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n
 	if err == nil && caughtUp && !asked {
 		err = m.copy.PrepareTakeOver()
 	}
+	deletionWaits := m.log.StoredStartOffset() < min(r.starts.wanted.Load(), m.log.LogStartOffset())
+	if err == nil && asked && !caughtUp && deletionWaits { // otherwise the exchange stores the start
+		err = m.dir.Checkpoints().WriteStartOffsets()
+	}
 	if err != nil {
 		return r.moveFailed(m, log, err), n, buf
 	}
