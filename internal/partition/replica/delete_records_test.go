@@ -149,7 +149,7 @@ func TestNoRedirectBelowTheStart(t *testing.T) {
 // An unclean leader may write new records below the start of a follower's empty log. That follower
 // must copy them, or it would delete them on all replicas when it leads.
 func TestEmptyLogAheadOfUncleanLeader(t *testing.T) {
-	f := func(isr []int32, wantStart kafka.Offset, want error) {
+	f := func(isr []int32, hw, wantStart kafka.Offset, want error) {
 		t.Helper()
 		w := newWorld(t)
 		r := w.led(2)
@@ -157,15 +157,16 @@ func TestEmptyLogAheadOfUncleanLeader(t *testing.T) {
 		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 2, []int32{2} }))
 		wantErr(t, "emptying", r.Log().TruncateFullyAndStartAt(100, kafka.NoOffset, t0), nil)
 		at, _ := r.Position()
-		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: 150, LogStart: 10}); !errors.Is(err, want) {
+		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: hw, LogStart: 10}); !errors.Is(err, want) {
 			t.Errorf("after the ISR %v, the fetch returns %v, want %v", isr, err, want)
 		}
 		if next, _ := r.Position(); next.LogStart != wantStart || next.Offset != wantStart || r.HighWatermark() != wantStart {
 			t.Errorf("after the ISR %v, the next fetch is %+v, want offset %d", isr, next, wantStart)
 		}
 	}
-	f([]int32{self}, 10, ErrSuperseded)
-	f([]int32{self, 2}, 100, nil) // a clean leader only lacks a deletion that was never answered
+	f([]int32{self}, 150, 10, ErrSuperseded)
+	f([]int32{self}, 100, 100, nil)    // this fetch may have brought it into the ISR
+	f([]int32{self, 2}, 150, 100, nil) // a clean leader only lacks a deletion that was never answered
 }
 
 // Once the controller has heard of a copy, a restart may take it for the log. So a deletion needs

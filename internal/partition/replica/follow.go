@@ -119,7 +119,7 @@ func (f Fetched) source(log *storage.Log) border.Source {
 //   - storage.ErrFull, or a *kerr.Error if the log awaits a repair; the high watermark and the log
 //     start offset were applied all the same
 func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
-	if r.emptyAheadOf(p, f.LogStart) {
+	if r.emptyAheadOf(p, f) {
 		return cmp.Or(r.restartAt(now, p, f.LogStart), ErrSuperseded)
 	}
 	var v *record.Validated
@@ -227,9 +227,13 @@ func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart k
 // emptyAheadOf reports whether the log is empty, and begins after records that an unclean leader
 // may have written since. It has no epoch from which the leader could see that. If it kept its
 // start, it would delete those records on all replicas when it leads.
-func (r *Replica) emptyAheadOf(p Position, leaderStart kafka.Offset) bool {
+//
+// A log that ends at or above the high watermark is left as it is. The leader may already count it
+// as in sync, so its end must not fall.
+func (r *Replica) emptyAheadOf(p Position, f Fetched) bool {
 	empty := p.LogStart == p.Offset && p.LastEpoch == kafka.NoLeaderEpoch
-	if !empty || leaderStart < 0 || leaderStart >= p.LogStart {
+	leaderBeginsEarlier := f.LogStart >= 0 && f.LogStart < p.LogStart
+	if !empty || !leaderBeginsEarlier || f.HighWatermark <= p.Offset {
 		return false
 	}
 	state, _ := r.state()
