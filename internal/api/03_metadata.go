@@ -119,6 +119,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	if len(create) > 0 {
 		b.AutoCreate(r, create)
 	}
+	b.addDigest(r, &req, image, resp)
 	b.omitSilent(r, &req, resp)
 	respond(r, resp)
 	return nil

@@ -42,13 +42,7 @@ func TestConsumerGroupAuthorization(t *testing.T) {
 	w.apply(version)
 	w.topic(1, "open", 1, 1)
 	w.topic(2, "secret", 1, 1)
-	c, err := config.NewBroker(config.NewProperties(map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/x", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
-		"controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@localhost:9093",
-	}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := combinedConfig(t)
 	w.Config = func() *config.Broker { return c }
 	var denied []string // "DESCRIBE topic"
 	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
@@ -105,4 +99,16 @@ func TestConsumerGroupAuthorization(t *testing.T) {
 	if got := beat(0, []string{"open"}, nil); got.ErrorCode != kerr.UnsupportedVersion.Code || !strings.Contains(*got.ErrorMessage, "version") {
 		t.Errorf("without group.version: %+v", got)
 	}
+}
+
+func combinedConfig(t testing.TB) *config.Broker {
+	t.Helper()
+	c, err := config.NewBroker(config.NewProperties(map[string]string{
+		"process.roles": "broker,controller", "node.id": "1", "log.dirs": "/x", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
+		"controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@localhost:9093",
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
 }

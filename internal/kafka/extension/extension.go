@@ -44,6 +44,7 @@ var (
 	ConversionWaits = field("DescribeLogDirs", 18621)
 	Losses          = field("DescribeLogDirs", 18670)
 	Clients         = field("DescribeCluster", 18620)
+	TopicsDigest    = field("Metadata", 18519)
 	SkipLost        = field("AlterReplicaLogDirs", 18519)
 	ReviveDir       = field("AlterReplicaLogDirs", 18583)
 	KeptTopics      = field("AlterReplicaLogDirs", 18584)

@@ -14,7 +14,7 @@ import (
 func (s Reader) RefusedStores(v *View) []Notice {
 	ask := func(i int, controllers bool) ([]extension.RefusedStore, bool) {
 		r := v.Reports[v.Brokers[i].ID]
-		if r == nil || r.Metadata == nil {
+		if r == nil || !r.Answered {
 			return nil, false
 		}
 		return extension.RefusedStoresOf(s.AskOnce(r.Link, extension.StoresQuery{Controllers: controllers}.Request()))

@@ -36,7 +36,7 @@ func busiestClients(id kafka.BrokerID, clients []activity.Client) (lines []strin
 func (s Reader) OldClients(v *View) (notices []Notice) {
 	var calls []*clientsCall
 	for _, b := range v.Brokers {
-		if r := v.Reports[b.ID]; r.Metadata != nil {
+		if r := v.Reports[b.ID]; r.Answered {
 			calls = append(calls, &clientsCall{id: b.ID, link: r.Link})
 		}
 	}

@@ -24,40 +24,90 @@ func laggingView() *View {
 	v := &View{Reports: map[kafka.BrokerID]*Report{}}
 	for _, id := range []kafka.BrokerID{1, 2, 3} {
 		v.Brokers = append(v.Brokers, safety.Broker{ID: id, Live: true})
-		v.Reports[id] = &Report{Addr: fmt.Sprintf("host%d:9092", id), Metadata: &kmsg.MetadataResponse{
-			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1}, {NodeID: 2}, {NodeID: 3}},
-			Topics: []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{
-				{Leader: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}},
-				{Partition: 1, Leader: 2, Replicas: []int32{2, 3}, ISR: []int32{2, 3}},
-			}}},
-		}}
+		v.Reports[id] = &Report{Addr: fmt.Sprintf("host%d:9092", id), Answered: true, alive: []kafka.BrokerID{1, 2, 3}}
 	}
 	return v
 }
 
-// TestViewMerge changes the report of one broker.
+func laggingTopics(*Report) ([]kmsg.MetadataResponseTopic, error) {
+	return []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{
+		{Leader: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}},
+		{Partition: 1, Leader: 2, Replicas: []int32{2, 3}, ISR: []int32{2, 3}},
+	}}}, nil
+}
+
+// readEdited fills in the partitions of laggingView. edit may change what a broker says.
+func (v *View) readEdited(edit func(*Report, *kmsg.MetadataResponseTopic)) {
+	v.readTopics(func(r *Report) ([]kmsg.MetadataResponseTopic, error) {
+		topics, err := laggingTopics(r)
+		edit(r, &topics[0])
+		return topics, err
+	})
+}
+
+// TestViewMerge changes the report of one broker. The others agree, and may have digests.
 func TestViewMerge(t *testing.T) {
-	type partition = kmsg.MetadataResponseTopicPartition
-	f := func(id kafka.BrokerID, edit func(*Report, *partition), want string) {
+	type topic = kmsg.MetadataResponseTopic
+	f := func(id kafka.BrokerID, edit func(*Report, *topic), want string) {
 		t.Helper()
-		v := laggingView()
-		edit(v.Reports[id], &v.Reports[id].Metadata.Topics[0].Partitions[1])
-		v.merge()
-		if got := fmt.Sprint(v.Partitions[1].ISR, v.Changing, v.Incomplete); !strings.Contains(got, want) {
-			t.Errorf("got %s, want %s", got, want)
+		for _, digest := range []string{"", "same"} {
+			v := laggingView()
+			for other, r := range v.Reports {
+				if other != id {
+					r.digest = digest
+				}
+			}
+			v.readEdited(func(r *Report, described *topic) {
+				if r == v.Reports[id] {
+					edit(r, described)
+				}
+			})
+			if got := fmt.Sprint(v.Partitions[1].ISR, v.Changing, v.Incomplete); !strings.Contains(got, want) {
+				t.Errorf("digest %q: got %s, want %s", digest, got, want)
+			}
 		}
 	}
-	f(1, func(*Report, *partition) {}, "[2 3] false <nil>")
-	f(1, func(_ *Report, p *partition) { p.ISR = []int32{2} }, "[2 3] true <nil>")
-	f(2, func(_ *Report, p *partition) { p.ISR = []int32{2} }, "[2] true <nil>")
-	f(1, func(_ *Report, p *partition) { p.ISR, p.Leader, p.LeaderEpoch = []int32{3}, 3, 1 }, "[3] true <nil>")
-	f(1, func(r *Report, _ *partition) { r.Metadata.Topics = nil }, "[2 3] true <nil>")
-	f(3, func(_ *Report, p *partition) { p.Replicas = []int32{2} }, "disagree about the replicas of a-1")
-	f(3, func(r *Report, _ *partition) { r.Metadata.Brokers = nil }, "which brokers are alive")
-	f(3, func(r *Report, _ *partition) { r.Err = context.DeadlineExceeded }, "doesn't answer")
-	f(3, func(r *Report, _ *partition) {
+	shrink := func(_ *Report, t *topic) { t.Partitions[1].ISR = []int32{2} }
+	f(1, func(*Report, *topic) {}, "[2 3] false <nil>")
+	f(1, shrink, "[2 3] true <nil>")
+	f(2, shrink, "[2] true <nil>")
+	f(3, shrink, "[2 3] true <nil>")
+	f(1, func(_ *Report, t *topic) {
+		p := &t.Partitions[1]
+		p.ISR, p.Leader, p.LeaderEpoch = []int32{3}, 3, 1
+	}, "[3] true <nil>")
+	f(1, func(_ *Report, t *topic) { t.Partitions = nil }, "[2 3] true <nil>")
+	f(3, func(_ *Report, t *topic) { t.Partitions[1].Replicas = []int32{2} }, "disagree about the replicas of a-1")
+	f(3, func(r *Report, _ *topic) { r.alive = nil }, "which brokers are alive")
+	f(3, func(r *Report, _ *topic) { r.Err = context.DeadlineExceeded }, "doesn't answer")
+	f(3, func(r *Report, _ *topic) {
 		r.Sizes = map[kafka.TopicPartition]int64{{Topic: "hidden", Partition: 0}: 1}
 	}, "needs Describe")
+}
+
+func TestBrokersThatAgreeAreReadOnce(t *testing.T) {
+	f := func(want string, failing kafka.BrokerID, digests ...string) {
+		t.Helper()
+		v := laggingView()
+		for i, digest := range digests {
+			v.Reports[kafka.BrokerID(i+1)].digest = digest
+		}
+		var asked []string
+		v.readTopics(func(r *Report) ([]kmsg.MetadataResponseTopic, error) {
+			asked = append(asked, r.Addr[4:5])
+			if r == v.Reports[failing] {
+				return nil, context.DeadlineExceeded
+			}
+			return laggingTopics(r)
+		})
+		if got := fmt.Sprint(asked, len(v.Partitions), v.Incomplete != nil); got != want {
+			t.Errorf("digests %q: got %s, want %s", digests, got, want)
+		}
+	}
+	f("[1] 2 false", 0, "x", "x", "x")
+	f("[1 2] 2 false", 0, "x", "y", "x")
+	f("[1 2 3] 2 false", 0, "", "", "x")
+	f("[1 2] 2 true", 1, "x", "x", "x")
 }
 
 // TestDoctor verifies that each piece of evidence leads to its finding and to no other.
@@ -65,7 +115,7 @@ func TestDoctor(t *testing.T) {
 	f := func(edit func(*Diagnosis), want ...string) {
 		t.Helper()
 		x := &Diagnosis{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
-		x.merge()
+		x.readTopics(laggingTopics)
 		edit(x)
 		got := x.explain(3, x.Partitions[:1], FirstFew)
 		for i := range want {
@@ -148,10 +198,7 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 		t.Helper()
 		x := &Diagnosis{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
 		x.Ongoing = map[kafka.TopicPartition]client.Reassignment{{Topic: "a", Partition: 0}: {Adding: adding}}
-		for _, r := range x.Reports {
-			r.Metadata.Topics[0].Partitions[0].ISR = isr
-		}
-		x.merge()
+		x.readEdited(func(_ *Report, t *kmsg.MetadataResponseTopic) { t.Partitions[0].ISR = isr })
 		x.Partitions[0].MinISR = minISR
 		if got := x.State(x.Partitions[0]); string(got) != want || len(x.Findings(FirstFew)) == 0 {
 			t.Errorf("ISR %v, adding %v: %q, want %q and a finding", isr, adding, got, want)
@@ -167,7 +214,7 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 
 func TestReplacedBrokerIsNamed(t *testing.T) {
 	v := laggingView()
-	v.merge()
+	v.readTopics(laggingTopics)
 	v.Brokers[2].Live = false
 	v.Brokers = append(v.Brokers, safety.Broker{ID: 4})
 	if got := v.SafeguardNotices(); got != nil {
@@ -182,10 +229,7 @@ func TestReplacedBrokerIsNamed(t *testing.T) {
 // A follower that lacks old records is listed as offline, but confirms writes in the ISR.
 func TestIncompleteFollowerConfirmsWrites(t *testing.T) {
 	v := laggingView()
-	for _, r := range v.Reports {
-		r.Metadata.Topics[0].Partitions[0].OfflineReplicas = []int32{2}
-	}
-	v.merge()
+	v.readEdited(func(_ *Report, t *kmsg.MetadataResponseTopic) { t.Partitions[0].OfflineReplicas = []int32{2} })
 	for minISR, want := range map[int]State{2: UnderReplicated, 3: RefusingWrites} {
 		v.Partitions[0].MinISR = minISR
 		if got := v.State(v.Partitions[0]); got != want {

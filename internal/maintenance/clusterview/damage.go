@@ -78,8 +78,12 @@ func (r *Report) lacks(p kafka.TopicPartition) bool {
 // unserved returns the partitions that a broker leads without a log, also at the second sample. An
 // only replica stays the leader if its log is offline.
 func (x *Diagnosis) unserved(id kafka.BrokerID) (names []string) {
-	for _, p := range x.Partitions {
-		if _, answered := x.probes[id].ends[1][KeyOf(p.ID)]; p.Leader == id && !answered && x.Reports[id].lacks(KeyOf(p.ID)) {
+	for i := range x.Partitions {
+		p := &x.Partitions[i]
+		if p.Leader != id {
+			continue
+		}
+		if _, answered := x.probes[id].ends[1][KeyOf(p.ID)]; !answered && x.Reports[id].lacks(KeyOf(p.ID)) {
 			names = append(names, p.ID.String())
 		}
 	}

@@ -61,12 +61,13 @@ func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 	if err := s.ReadBrokers(x.View); err != nil {
 		return x, err
 	}
+	watched := x.watched()
 	var wg sync.WaitGroup
 	wg.Go(func() { x.Pair = s.pairStatus(x.View) })
 	for id := range x.Reports {
 		p := &brokerProbe{}
 		x.probes[id] = p
-		wg.Go(func() { s.probeBroker(x, id, p) })
+		wg.Go(func() { s.probeBroker(x, id, watched[id], p) })
 		wg.Go(func() { p.busiest = s.probeClients(x.Reports[id]) })
 		wg.Go(func() { p.tiers = s.probeTiers(x, id) })
 	}
@@ -78,9 +79,26 @@ func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
 	return x, nil
 }
 
-func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
+// watched returns, for each broker, the partitions whose ends are sampled there: those in which it
+// lags, or that it leads with a lagging follower or without a log.
+func (v *View) watched() map[kafka.BrokerID][]kafka.TopicPartition {
+	keys := map[kafka.BrokerID][]kafka.TopicPartition{}
+	for _, p := range v.Partitions {
+		ids := slices.DeleteFunc(v.OutOfSync(p), func(id kafka.BrokerID) bool { b, _ := v.Broker(id); return !b.Live })
+		leader := v.Reports[p.Leader]
+		if leader != nil && !slices.Contains(ids, p.Leader) && (len(ids) > 0 || leader.lacks(p.ID)) {
+			ids = append(ids, p.Leader)
+		}
+		for _, id := range ids {
+			keys[id] = append(keys[id], p.ID)
+		}
+	}
+	return keys
+}
+
+func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, keys []kafka.TopicPartition, p *brokerProbe) {
 	r := x.Reports[id]
-	if r.Metadata == nil {
+	if !r.Answered {
 		var conn net.Conn
 		conn, p.dial = (&net.Dialer{Timeout: min(answerTimeout, s.Admin.Timeout)}).DialContext(s.Admin.Context, "tcp", r.Addr)
 		if p.dial == nil {
@@ -91,13 +109,6 @@ func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
 			}
 		}
 		return
-	}
-	var keys []kafka.TopicPartition
-	for _, q := range x.Partitions {
-		lagging := slices.DeleteFunc(x.OutOfSync(q), func(id kafka.BrokerID) bool { b, _ := x.Broker(id); return !b.Live })
-		if slices.Contains(lagging, id) || (q.Leader == id && (len(lagging) > 0 || r.lacks(KeyOf(q.ID)))) {
-			keys = append(keys, KeyOf(q.ID))
-		}
 	}
 	if len(keys) == 0 {
 		return

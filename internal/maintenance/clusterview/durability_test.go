@@ -27,7 +27,7 @@ func TestDurabilityRisks(t *testing.T) {
 	f := func(want string, brokers ...durability) {
 		t.Helper()
 		v := laggingView()
-		v.merge()
+		v.readTopics(laggingTopics)
 		v.Partitions = v.Partitions[:1] // brokers 1 and 2 are in sync
 		for i, d := range brokers {
 			v.Reports[kafka.BrokerID(i+1)].durability = d
@@ -74,7 +74,7 @@ func TestUnsyncedThatMatchesNoTopic(t *testing.T) {
 	f := func(unsynced string, incomplete error, want string) {
 		t.Helper()
 		v := laggingView()
-		v.merge()
+		v.readTopics(laggingTopics)
 		v.Incomplete = incomplete
 		for _, r := range v.Reports {
 			r.durability = reported(extension.DurabilityReport{Unsynced: unsynced})

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -134,21 +134,21 @@ func (s Reader) ReadBrokers(v *View) error {
 		}
 	}
 	wg.Wait()
+	readings := v.readTopics(s.describeTopics)
 	var answered []*kgo.Broker
 	for _, b := range v.Brokers {
-		if r := v.Reports[b.ID]; r.Metadata != nil {
+		if r := v.Reports[b.ID]; r.Answered {
 			answered = append(answered, r.Link)
 		}
 	}
 	if len(answered) == 0 {
-		v.Incomplete = errors.New("no broker is in service")
+		v.Incomplete = cmp.Or(v.Incomplete, errors.New("no broker is in service"))
 	} else if !s.Lenient {
 		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout. A
 		// request that waits for a controller then breaks a link, which a lenient view would blame
 		// on that broker.
 		s.Admin.Prefer(answered[:min(len(answered), 2)])
 	}
-	v.merge()
 	v.mergeSafeguards()
 	if again, err := s.readMoves(v); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (s Reader) ReadBrokers(v *View) error {
 		v.Incomplete = errors.New("partitions keep starting and ending moves")
 	}
 	v.Incomplete = cmp.Or(s.checkHidden(v), v.Incomplete)
-	return s.readConfigs(v)
+	return s.readConfigs(v, readings)
 }
 
 // without returns the error of a part of a view, or notes it if the view may be incomplete.
@@ -210,8 +210,6 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	if err := client.CodeError(dirs.ErrorCode, nil); err != nil && !s.Lenient {
 		return NeedsACL("Describe", err)
 	}
-	r.Dirs, r.Sizes, r.backlogs = dirs.Dirs, map[kafka.TopicPartition]int64{}, map[kafka.TopicPartition]balance.Backlog{}
-	r.remote = map[kafka.TopicPartition]tieredmsg.Findings{}
 	r.durability = readDurability(dirs)
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	extension.IgnoredMinISR.GetJSON(&dirs.UnknownTags, &r.ignoredMinISR)
@@ -219,6 +217,8 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)
 	extension.MemoryShortage.GetJSON(&dirs.UnknownTags, &r.memory)
 	extension.ConversionWaits.GetJSON(&dirs.UnknownTags, &r.converting)
+	r.Dirs = dirs.Dirs
+	r.indexLogs()
 	var open, free int64
 	for _, d := range r.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {
@@ -227,80 +227,62 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 				free, b.Free = free+d.UsableBytes, &free
 			}
 		}
-		for _, t := range d.Topics {
-			for _, p := range t.Partitions {
-				key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				if !p.IsFuture {
-					r.Sizes[key] = p.Size
-				}
-				if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
-					r.backlogs[key] = *backlog
-				}
-				if f := new(tieredmsg.Findings); extension.RemoteFindings.GetJSON(&p.UnknownTags, f) {
-					r.remote[key] = *f
-				}
-			}
-		}
 	}
 	b.Cordoned = open == 0 && dirs.ErrorCode == 0
-	if resp, err = s.AskOnce(r.Link, kmsg.NewPtrMetadataRequest()); err == nil {
-		r.Metadata = resp.(*kmsg.MetadataResponse)
-	}
-	return err
+	return s.readDigest(r)
 }
 
-// readConfigs asks each broker about all topics, because the default of min.insync.replicas may
-// differ between brokers, and any of them may be the next leader.
-func (s Reader) readConfigs(v *View) error {
-	const minISR = "min.insync.replicas"
-	v.Configs = map[string]map[string]string{}
-	byTopic := map[string]map[kafka.BrokerID]kafka.MinISR{}
-	names := append([]string{minISR, uncleanKey, flushKey, "cleanup.policy", client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
-	for id, r := range v.Reports {
-		if r.Metadata == nil || len(r.Metadata.Topics) == 0 {
-			continue
-		}
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, t := range r.Metadata.Topics {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: text(t.Topic),
-				ConfigNames: names})
-		}
-		resp, err := s.AskOnce(r.Link, req)
-		if err != nil {
-			if err := s.without(v, fmt.Errorf("ask broker %d for the configs of topics: %w", id, err)); err != nil {
-				return err
+// indexLogs reads the lists of logs in Dirs. It then drops the bulk of them.
+func (r *Report) indexLogs() {
+	r.Sizes, r.DirBytes = map[kafka.TopicPartition]int64{}, map[string]int64{}
+	r.backlogs, r.remote = map[kafka.TopicPartition]balance.Backlog{}, map[kafka.TopicPartition]tieredmsg.Findings{}
+	for i, d := range r.Dirs {
+		slow := slices.ContainsFunc(r.durability.Slow, func(s extension.SlowSyncs) bool { return s.Dir == d.Dir })
+		r.Dirs[i].Topics = nil
+		for _, t := range d.Topics {
+			name, tagged := intern(t.Topic), false
+			for j := range t.Partitions {
+				p := &t.Partitions[j]
+				r.DirBytes[d.Dir] += p.Size
+				r.indexLog(kafka.TopicPartition{Topic: name, Partition: p.Partition}, p)
+				tagged = tagged || p.UnknownTags.Len() > 0
 			}
-			continue
-		}
-		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-			if err := client.CodeError(t.ErrorCode, t.ErrorMessage); err != nil {
-				if err := s.without(v, fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, NeedsACL("DescribeConfigs", err))); err != nil {
-					return err
-				}
-				continue
+			if tagged || slow {
+				r.Dirs[i].Topics = append(r.Dirs[i].Topics, t)
 			}
-			values, byDefault := map[string]string{}, false
-			for _, c := range t.Configs {
-				byDefault = byDefault || (c.Name == minISR && c.Source == kmsg.ConfigSourceDefaultConfig)
-				if c.Value != nil {
-					values[c.Name] = *c.Value
-				}
-			}
-			if values[flushKey] == "1" {
-				r.durability.flushed[t.ResourceName] = true
-			}
-			n, err := strconv.Atoi(values[minISR])
-			if err != nil {
-				return fmt.Errorf("read %s of topic %s: %w", minISR, t.ResourceName, err)
-			}
-			if byTopic[t.ResourceName] == nil {
-				byTopic[t.ResourceName] = map[kafka.BrokerID]kafka.MinISR{}
-			}
-			v.Configs[t.ResourceName], byTopic[t.ResourceName][id] = values, kafka.DescribedMinISR(n, byDefault)
 		}
 	}
-	for i, p := range v.Partitions {
-		v.Partitions[i].SetMinISR(byTopic[p.ID.Topic])
+}
+
+func (r *Report) indexLog(key kafka.TopicPartition, p *kmsg.DescribeLogDirsResponseDirTopicPartition) {
+	if !p.IsFuture {
+		r.Sizes[key] = p.Size
 	}
+	if p.UnknownTags.Len() == 0 {
+		return
+	}
+	if backlog := new(balance.Backlog); extension.BytesToCopy.GetJSON(&p.UnknownTags, backlog) {
+		r.backlogs[key] = *backlog
+	}
+	if f := new(tieredmsg.Findings); extension.RemoteFindings.GetJSON(&p.UnknownTags, f) {
+		r.remote[key] = *f
+	}
+}
+
+// readDigest asks a broker which brokers are alive, and for the digest of its topics.
+func (s Reader) readDigest(r *Report) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	extension.TopicsDigest.SetIf(&req.UnknownTags, true)
+	answer, err := s.AskOnce(r.Link, req)
+	if err != nil {
+		return err
+	}
+	resp := answer.(*kmsg.MetadataResponse)
+	for _, b := range resp.Brokers {
+		r.alive = append(r.alive, kafka.BrokerID(b.NodeID))
+	}
+	slices.Sort(r.alive)
+	r.Answered, r.digest = true, string(extension.TopicsDigest.Get(&resp.UnknownTags))
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 // pairStatus returns nil unless a broker says that its cluster is in a pair.
 func (s Reader) pairStatus(v *View) *standby.Status {
 	for _, b := range v.Brokers {
-		if r := v.Reports[b.ID]; r != nil && r.Metadata != nil {
+		if r := v.Reports[b.ID]; r != nil && r.Answered {
 			a, err := standby.AnswerOf(s.AskOnce(r.Link, standby.Query{Kind: standby.AskStatus}.Request()))
 			if err == nil && a.State.Role != pair.None {
 				return a.Status

@@ -56,8 +56,9 @@ func (v *View) Tiered(topic string) bool {
 func (s Reader) probeTiers(x *Diagnosis, id kafka.BrokerID) map[kafka.TopicPartition]*Tier {
 	var led, behind []kafka.TopicPartition
 	r, tiers := x.Reports[id], map[kafka.TopicPartition]*Tier{}
-	for _, p := range x.Partitions {
-		if p.Leader == id && r.Metadata != nil && x.Tiered(p.ID.Topic) {
+	for i := range x.Partitions {
+		p := &x.Partitions[i]
+		if p.Leader == id && r.Answered && x.Tiered(p.ID.Topic) {
 			led = append(led, KeyOf(p.ID))
 		}
 	}

@@ -27,7 +27,7 @@ func (s Reader) TryTiers(v *View) []Notice {
 	off, failing := make([][]string, len(v.Brokers)), make([][]string, len(v.Brokers))
 	var wg sync.WaitGroup
 	for i, b := range v.Brokers {
-		if r := v.Reports[b.ID]; r.Metadata != nil {
+		if r := v.Reports[b.ID]; r.Answered {
 			wg.Go(func() {
 				if s.brokerConfigs(r, b.ID, systemKey)[systemKey] == "false" {
 					off[i] = []string{fmt.Sprint(b.ID)}
@@ -70,7 +70,7 @@ func (s Reader) failingReads(v *View, id kafka.BrokerID) (names []string) {
 		case kerr.KafkaStorageError.Code:
 			names = append(names, name+" (probably not in "+catalogTopic+")")
 		case 0:
-			if p.Offset != start && s.unlisted(v.Reports[id], key, start) {
+			if p.Offset != start && s.unlisted(v.Reports[id], v.topicIDs[key.Topic], key, start) {
 				names = append(names, name+" (probably not in "+catalogTopic+")")
 			}
 		}
@@ -80,15 +80,11 @@ func (s Reader) failingReads(v *View, id kafka.BrokerID) (names []string) {
 
 // unlisted reports whether a broker refuses a fetch at the start of its log. A search that skips
 // the start is no proof: it also skips compacted records, and those without a timestamp.
-func (s Reader) unlisted(r *Report, key kafka.TopicPartition, start int64) bool {
-	i := slices.IndexFunc(r.Metadata.Topics, func(t kmsg.MetadataResponseTopic) bool { return text(t.Topic) == key.Topic })
-	if i < 0 {
-		return false
-	}
+func (s Reader) unlisted(r *Report, topicID [16]byte, key kafka.TopicPartition, start int64) bool {
 	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = key.Partition, start, 1
 	req.ReplicaID, req.MinBytes, req.MaxWaitMillis = -1, 1, 500
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: key.Topic, TopicID: r.Metadata.Topics[i].TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: key.Topic, TopicID: topicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, err := s.AskOnce(r.Link, req)
 	if err != nil || !slices.ContainsFunc(resp.(*kmsg.FetchResponse).Topics, func(t kmsg.FetchResponseTopic) bool {
 		return len(t.Partitions) == 1 && slices.Contains([]int16{kerr.OffsetOutOfRange.Code, kerr.KafkaStorageError.Code}, t.Partitions[0].ErrorCode)

@@ -18,7 +18,7 @@ func tieredView(backlog *balance.Backlog, topic, configs string) *View {
 	if backlog != nil {
 		v.Reports[1].backlogs = map[kafka.TopicPartition]balance.Backlog{key: *backlog}
 	}
-	v.merge()
+	v.readTopics(laggingTopics)
 	v.Configs = map[string]map[string]string{topic: {}}
 	for pair := range strings.FieldsSeq(configs) {
 		key, value, _ := strings.Cut(pair, "=")
@@ -107,7 +107,7 @@ func TestRemoteFindings(t *testing.T) {
 func TestMoveKeepsTheLastCopy(t *testing.T) {
 	v := laggingView()
 	v.Reports[1].remote = map[kafka.TopicPartition]tieredmsg.Findings{{Topic: "a"}: {OnlyLocal: tieredmsg.Ranges{{}}}}
-	v.merge()
+	v.readTopics(laggingTopics)
 	for stays, want := range map[kafka.BrokerID]bool{1: false, 2: true} {
 		got := safety.Reassign(&v.Cluster, []safety.Move{{Partition: v.Partitions[0].ID, Replicas: []kafka.BrokerID{stays}}})
 		if got.Has(safety.LastCopy) != want {

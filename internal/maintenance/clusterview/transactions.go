@@ -153,7 +153,7 @@ func (q transactionSearch) openIn(stable map[kafka.TopicPartition]int64) (open [
 
 // linkTo returns nil unless the broker has answered before.
 func (v *View) linkTo(id kafka.BrokerID) *kgo.Broker {
-	if r := v.Reports[id]; r != nil && r.Metadata != nil {
+	if r := v.Reports[id]; r != nil && r.Answered {
 		return r.Link
 	}
 	return nil

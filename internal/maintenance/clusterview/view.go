@@ -1,8 +1,6 @@
 package clusterview
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,14 +20,15 @@ import (
 //
 // The obvious way to get it is to ask one broker. But that broker may be behind, and a broker that
 // has just died remains in every ISR until its session ends. Both would lead to a wrong yes. So all
-// brokers are asked, and a view is used only if each one answers or is fenced.
+// brokers are asked, and a view is used only if each one answers or is fenced. Those that agree are
+// read only once.
 type View struct {
 	safety.Cluster
 	Index   map[kafka.TopicPartition]int // into Partitions
 	Reports map[kafka.BrokerID]*Report
 	Quorum  *client.QuorumState
 	Ongoing map[kafka.TopicPartition]client.Reassignment
-	Configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
+	Configs map[string]map[string]string // by topic; some keys, in maps that topics share
 	// Tiers has the tiered partitions whose leaders have answered. Only Diagnose sets it.
 	Tiers map[kafka.TopicPartition]*Tier
 	// Safeguards is the word of the broker that asks for the most racks.
@@ -37,6 +36,7 @@ type View struct {
 	LeaderRacks safeguard.LeaderRacks
 	// Incomplete is the reason why no decision may be based on this view, or nil.
 	Incomplete error
+	topicIDs   map[string][16]byte
 	// hidden is a topic that a broker stores but doesn't describe, or "".
 	hidden string
 	// unelectable has the members of each ISR that Partitions leaves out: they lack records.
@@ -51,10 +51,14 @@ type Report struct {
 	Addr     string
 	Link     *kgo.Broker
 	Err      error
-	Metadata *kmsg.MetadataResponse // nil if the broker is fenced or didn't answer
+	Answered bool // false if the broker is fenced or silent
+	// Dirs may lack the logs about which the broker has nothing to say but their size.
 	Dirs     []kmsg.DescribeLogDirsResponseDir
+	DirBytes map[string]int64 // of all logs in a directory
 	Sizes    map[kafka.TopicPartition]int64
 
+	alive         []kafka.BrokerID // the brokers that it lists, sorted
+	digest        string           // see extension.TopicsDigest; Kafka sends none
 	safeguards    safeguard.Status
 	durability    durability
 	losses        []loss.Loss
@@ -115,71 +119,6 @@ func (v *View) forWrites(p safety.Partition) safety.Partition {
 
 // LacksRack reports whether a partition refuses writes because its ISR is in too few racks.
 func (v *View) LacksRack(p safety.Partition) bool { return v.Cluster.LacksRack(v.forWrites(p)) }
-
-// merge builds the partitions from the brokers' reports, and notes where they differ.
-func (v *View) merge() {
-	var live []int32
-	for _, b := range v.Brokers {
-		if b.Live {
-			live = append(live, int32(b.ID))
-		}
-	}
-	newest, mentions := map[kafka.TopicPartition]*kmsg.MetadataResponseTopicPartition{}, 0
-	for _, id := range live {
-		r := v.Reports[kafka.BrokerID(id)]
-		if r.Err != nil {
-			v.Incomplete = fmt.Errorf("the cluster counts on broker %d, but it doesn't answer at %s: %w", id, r.Addr, r.Err)
-			continue
-		}
-		if len(r.Metadata.Brokers) != len(live) || slices.ContainsFunc(r.Metadata.Brokers, func(b kmsg.MetadataResponseBroker) bool { return !slices.Contains(live, b.NodeID) }) {
-			v.Incomplete = fmt.Errorf("broker %d disagrees about which brokers are alive", id)
-		}
-		for _, t := range r.Metadata.Topics {
-			for i := range t.Partitions {
-				p := &t.Partitions[i]
-				k := kafka.TopicPartition{Topic: text(t.Topic), Partition: p.Partition}
-				other := cmp.Or(newest[k], p)
-				if move, ok := v.Ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || (ok && !slices.Equal(p.Replicas, move.Replicas)) {
-					v.Incomplete = fmt.Errorf("the nodes disagree about the replicas of %s", k)
-				}
-				v.Changing = v.Changing || p.LeaderEpoch != other.LeaderEpoch || !slices.Equal(p.ISR, other.ISR)
-				if p == other || p.LeaderEpoch > other.LeaderEpoch || (p.LeaderEpoch == other.LeaderEpoch && p.Leader == id) {
-					newest[k] = p
-				}
-				mentions++
-			}
-		}
-	}
-	v.Changing = v.Changing || mentions != len(newest)*len(live)
-	v.Index = make(map[kafka.TopicPartition]int, len(newest))
-	v.unelectable = map[kafka.TopicPartition][]kafka.BrokerID{}
-	ids := ConvertIDs[kafka.BrokerID, int32]
-	for i, k := range client.SortedPartitions(newest) {
-		n := newest[k]
-		// A member that lacks records is listed as offline, and can't be elected.
-		isr := slices.DeleteFunc(slices.Clone(n.ISR), func(id int32) bool { return id != n.Leader && slices.Contains(n.OfflineReplicas, id) })
-		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Leader: kafka.BrokerID(n.Leader),
-			Replicas: ids(n.Replicas), ISR: ids(isr), Adding: ids(v.Ongoing[k].Adding), Removing: ids(v.Ongoing[k].Removing)}
-		if len(isr) < len(n.ISR) {
-			v.unelectable[k] = slices.DeleteFunc(ids(n.ISR), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
-		}
-		p.Size = v.Size(p.ID, p.Leader)
-		if r := v.Reports[p.Leader]; r != nil {
-			p.Skipped = r.backlogs[k].Skipped(p.Size)
-		}
-		p.LastCopies = v.lastCopies(p)
-		v.Partitions, v.Index[k] = append(v.Partitions, p), i
-	}
-	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.
-	for id, r := range v.Reports {
-		for k := range r.Sizes {
-			if newest[k] == nil && r.Err == nil && k.Topic != kafka.ClusterMetadataTopic {
-				v.hidden = k.Topic
-				v.Incomplete = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
-			}
-		}
-	}
-}
 
 // ConvertIDs changes the type of node ids.
 func ConvertIDs[To, From ~int32](ids []From) []To {

@@ -52,6 +52,7 @@ const VoterLag = 2 * time.Second
 type Partition struct {
 	ID               kafka.TopicPartition
 	Leader           kafka.BrokerID // or NoBroker
+	LeaderEpoch      int32
 	Replicas, ISR    []kafka.BrokerID
 	Adding, Removing []kafka.BrokerID
 	MinISR           int   // the topic's min.insync.replicas, as its leader sees it
@@ -65,16 +66,19 @@ type Partition struct {
 	LastCopies []kafka.BrokerID
 }
 
-// SetMinISR sets MinISR and NextMinISR from the value that each broker uses for the topic.
-func (p *Partition) SetMinISR(byBroker map[kafka.BrokerID]kafka.MinISR) {
+// SetMinISR sets MinISR and NextMinISR from the values that the leader and all brokers use for the
+// topic. An unknown value is 0.
+func (p *Partition) SetMinISR(leaders kafka.MinISR, all []kafka.MinISR) {
 	number := func(m kafka.MinISR) int { // a named value stays, because a move may add replicas
 		return max(int(m), m.Of(len(p.Replicas), len(p.Adding), len(p.Removing)))
 	}
 	p.NextMinISR = 0
-	for _, m := range byBroker { // any order gives the same maximum
-		p.NextMinISR = max(p.NextMinISR, number(m))
+	for _, m := range all {
+		if m != 0 {
+			p.NextMinISR = max(p.NextMinISR, number(m))
+		}
 	}
-	p.MinISR = cmp.Or(number(byBroker[p.Leader]), p.NextMinISR)
+	p.MinISR = cmp.Or(number(leaders), p.NextMinISR)
 }
 
 // Move gives a partition new replicas.

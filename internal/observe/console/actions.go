@@ -118,6 +118,13 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, err
 	}
 	defer k.Close()
+	if a.plan != nil || (a.judge != nil && !(change && s.Force)) {
+		leave, err := k.enterWhole()
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
+	}
 	if !change && a.plan != nil {
 		return a.plan(k, s)
 	}
@@ -134,6 +141,7 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		}
 	}
 	err = a.do(k, s)
+	c.whole.forget(v.session)
 	c.opts.Log.Info("change from the console", "action", s.Action, "topic", audit.Quoted(s.Topic), "user", audit.Quoted(v.name), "address", v.address,
 		"forced", s.Force, "done", err == nil, "group", audit.Quoted(s.Group), "key", audit.Quoted(s.Setting))
 	return struct{}{}, err

@@ -36,6 +36,8 @@ type connection struct {
 	clusterview.Reader
 	limited string  // see visitor
 	target  *Target // a stream renews it for each reading
+	session string
+	whole   *wholeReadings
 }
 
 // connect returns a connection that works until ctx ends. The caller closes it.
@@ -65,7 +67,7 @@ func (v *visitor) connectWithin(ctx context.Context, limit time.Duration) (*conn
 		return nil, err
 	}
 	a.PlainTimeouts = true
-	return &connection{clusterview.Reader{Links: client.NewLinks(a), Lenient: true}, v.limited, t}, nil
+	return &connection{clusterview.Reader{Links: client.NewLinks(a), Lenient: true}, v.limited, t, v.session, v.whole}, nil
 }
 
 // layout is one broker's word on the live brokers and on the leaders of some topics.

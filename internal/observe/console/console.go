@@ -66,6 +66,7 @@ type Console struct {
 	logins   shares        // those in progress, by address
 	pace     *rate.Limiter // of logins
 	searches searchPace
+	whole    *wholeReadings
 	probe    *probe
 	calls    chan struct{} // one element for each in progress
 }
@@ -74,7 +75,7 @@ type Console struct {
 func New(o Options) *Console {
 	return &Console{
 		opts: o, streams: shares{limit: maxStreams}, logins: shares{limit: maxLogins}, pace: newLoginPace(),
-		probe: newProbe(), calls: make(chan struct{}, maxCalls),
+		whole: newWholeReadings(), probe: newProbe(), calls: make(chan struct{}, maxCalls),
 	}
 }
 

@@ -56,13 +56,16 @@ type diagnosis struct {
 	successors int
 }
 
+// diagnose takes over the view of x, and changes it.
 func diagnose(k *connection, x *clusterview.Diagnosis) *diagnosis {
-	v := *x.View
-	d := &diagnosis{View: &v, findings: x.Findings(clusterview.FirstFew)}
+	v := x.View
+	d := &diagnosis{View: v, findings: x.Findings(clusterview.FirstFew)}
 	if !client.Denied(x.NoQuorum) && x.NoQuorum != clusterview.ErrZooKeeperMode {
 		d.noQuorum = x.NoQuorum
 	}
-	v.Brokers, v.Partitions = slices.Clone(v.Brokers), slices.Clone(v.Partitions)
+	if slices.ContainsFunc(x.Partitions, func(p safety.Partition) bool { return p.Leader == kafka.NoBroker }) {
+		d.recovery = k.Recovery()
+	}
 	for i, b := range v.Brokers {
 		v.Brokers[i].Live = b.Live && v.Reports[b.ID].Err == nil
 	}
@@ -73,9 +76,6 @@ func diagnose(k *connection, x *clusterview.Diagnosis) *diagnosis {
 				d.successors++
 			}
 		}
-	}
-	if slices.ContainsFunc(x.Partitions, func(p safety.Partition) bool { return p.Leader == kafka.NoBroker }) {
-		d.recovery = k.Recovery()
 	}
 	return d
 }
@@ -98,8 +98,12 @@ func (d *diagnosis) frozen(p safety.Partition) bool {
 func (d *diagnosis) layout(k *connection) *layout {
 	l := &layout{connection: k, links: map[int32]*kgo.Broker{}, leaders: map[kafka.TopicPartition]int32{}}
 	for _, b := range d.Brokers {
-		if b.Live {
-			l.links[int32(b.ID)] = d.Reports[b.ID].Link
+		if !b.Live {
+			continue
+		}
+		// The report's link may belong to another page.
+		if link, err := k.LinkTo(d.Reports[b.ID].Addr); err == nil {
+			l.links[int32(b.ID)] = link
 		}
 	}
 	for _, p := range d.Partitions {
@@ -123,7 +127,13 @@ func (d *diagnosis) problems() []problem {
 				"If most of them are lost for good, see highwater quorum-recover --help."})
 	}
 	explained := map[kafka.BrokerID]bool{}
-	ownFirst := slices.SortedStableFunc(slices.Values(d.Partitions), func(a, b safety.Partition) int { return first(!internal(a.ID), !internal(b.ID)) })
+	var ownFirst []safety.Partition
+	for _, p := range d.Partitions {
+		if d.state(p) != healthy {
+			ownFirst = append(ownFirst, p)
+		}
+	}
+	slices.SortStableFunc(ownFirst, func(a, b safety.Partition) int { return first(!internal(a.ID), !internal(b.ID)) })
 	for s := offline; s > healthy; s-- {
 		var names, causes []string
 		topic := ""

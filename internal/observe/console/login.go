@@ -62,14 +62,16 @@ type visitor struct {
 	ended   <-chan struct{} // closed at the end of the session
 	// limited is why the visitor may neither read records nor change anything, or "".
 	limited string
+	session string // its token, or "" without a login
+	whole   *wholeReadings
 }
 
 // visitor returns who has sent a request.
 func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
-	v := &visitor{identity: anonymous, target: t, address: r.RemoteAddr}
+	v := &visitor{identity: anonymous, target: t, address: r.RemoteAddr, whole: c.whole}
 	switch s := c.sessions.find(r.Header.Get(sessionHeader)); {
 	case s != nil && s.countsFor(t):
-		v.identity, v.ended = s.identity, s.ended
+		v.identity, v.ended, v.session = s.identity, s.ended, r.Header.Get(sessionHeader)
 	case t.needsLogin():
 		return nil, errNoSession
 	default:

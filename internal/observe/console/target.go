@@ -41,6 +41,7 @@ type Target struct {
 	acls       iter.Seq[*metadata.ACL]
 	superUsers []string  // in this node's file
 	role       pair.Role // of the cluster
+	partitions int       // in this node's image
 
 	betweenBrokers bool
 	// guesses has all listeners to choose from, if they are another node's. This node's settings
@@ -77,7 +78,7 @@ func TargetOf(c *config.Broker, image *metadata.Image, bound func(listener strin
 	}
 	for _, t := range candidates {
 		t.acls, t.betweenBrokers = image.ACLs(), t.Listener == c.InterBrokerListener
-		t.role = pair.Of(image).Role
+		t.role, t.partitions = pair.Of(image).Role, image.NumPartitions()
 		t.NoAuthorizer = brokers[0] == self && c.AuthorizerClassName() == ""
 		t.addBrokers(brokers, self, bound)
 	}

@@ -112,29 +112,11 @@ type partitionRow struct {
 // written the sum of their offsets.
 func clusterView(query url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
-		x, err := k.Diagnose(time.Second, false)
+		o, err := k.whole.share(k.Admin.Context, k.session, func() (*overview, error) { return readOverview(k) })
 		if err != nil {
 			return nil, 0, err
 		}
-		d := diagnose(k, x)
-		page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
-		if x.Pair != nil {
-			page.Pair = strings.TrimSpace(reword(x.Pair.Summary()) + " " + x.Pair.ToolWarning())
-			page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
-			found := rewordAll(x.Pair.Findings())
-			if x.Pair.Restore.PointID != "" {
-				page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
-			} else if len(found) > 0 {
-				page.Problems = append(page.Problems, problem{Harms: x.Pair.AwaitsPeer, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
-			}
-		}
-		if x.Quorum != nil {
-			page.Quorum = describeQuorum(x.View)
-		}
-		if client.Denied(x.NoQuorum) || client.Denied(x.Incomplete) {
-			page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
-		}
-		page.Headline = headlineOf(page, k.target.role, x.Pair)
+		d, page := o.diagnosis, new(o.page)
 		for _, p := range d.Partitions {
 			if query.Has("partitions") || p.ID.Topic == query.Get("topic") {
 				page.Partitions = append(page.Partitions, partitionRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Leader: p.Leader,
@@ -147,8 +129,46 @@ func clusterView(query url.Values) (view, error) {
 		if query.Has("written") {
 			page.Written, page.At = written(k, d), time.Now().UnixMilli()
 		}
-		return page, pauseFor(len(x.Partitions)), nil
+		return page, inStep(time.Now(), pauseFor(len(d.Partitions))), nil
 	}, nil
+}
+
+// overview is what the pages of clusterView have in common. They share it, and don't change it.
+type overview struct {
+	diagnosis *diagnosis
+	page      clusterPage
+}
+
+func readOverview(k *connection) (*overview, error) {
+	leave, err := k.enterWhole()
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	x, err := k.Diagnose(time.Second, false)
+	if err != nil {
+		return nil, err
+	}
+	d := diagnose(k, x)
+	page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
+	if x.Pair != nil {
+		page.Pair = strings.TrimSpace(reword(x.Pair.Summary()) + " " + x.Pair.ToolWarning())
+		page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
+		found := rewordAll(x.Pair.Findings())
+		if x.Pair.Restore.PointID != "" {
+			page.Problems = append(page.Problems, problem{Harms: true, Title: "The restore is not finished", Causes: found})
+		} else if len(found) > 0 {
+			page.Problems = append(page.Problems, problem{Harms: x.Pair.AwaitsPeer, Title: "The pair of clusters needs attention", Causes: found, Advice: pairAdvice(x.Pair)})
+		}
+	}
+	if x.Quorum != nil {
+		page.Quorum = describeQuorum(x.View)
+	}
+	if client.Denied(x.NoQuorum) || client.Denied(x.Incomplete) {
+		page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
+	}
+	page.Headline = headlineOf(page, k.target.role, x.Pair)
+	return &overview{d, *page}, nil
 }
 
 // written returns nil if a leader doesn't answer, because the sum would drop.
@@ -176,13 +196,7 @@ func (d *diagnosis) brokers() []brokerRow {
 			row.State = "fenced"
 		}
 		for _, dir := range r.Dirs {
-			out := dirRow{Path: dir.Dir, Failed: dir.ErrorCode != 0, Cordoned: dir.IsCordoned, Total: dir.TotalBytes, Free: dir.UsableBytes}
-			for _, t := range dir.Topics {
-				for _, p := range t.Partitions {
-					out.Logs += p.Size
-				}
-			}
-			row.Dirs = append(row.Dirs, out)
+			row.Dirs = append(row.Dirs, dirRow{Path: dir.Dir, Failed: dir.ErrorCode != 0, Cordoned: dir.IsCordoned, Logs: r.DirBytes[dir.Dir], Total: dir.TotalBytes, Free: dir.UsableBytes})
 		}
 		rows[i], at[b.ID] = row, &rows[i]
 	}

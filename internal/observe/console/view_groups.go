@@ -67,6 +67,11 @@ type memberRow struct {
 // groupsView lists the groups with their lag. With the parameter id, it describes that group.
 func groupsView(query url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
+		leave, err := k.enterWhole()
+		if err != nil {
+			return nil, 0, err
+		}
+		defer leave()
 		l, err := k.layout(nil)
 		if err != nil {
 			return nil, 0, err

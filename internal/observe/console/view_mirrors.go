@@ -53,6 +53,11 @@ type mirrors struct {
 func mirrorsView(url.Values) (view, error) {
 	m := &mirrors{map[kafka.TopicPartition]int64{}, map[string]map[kafka.TopicPartition]savedRow{}}
 	return func(k *connection) (any, time.Duration, error) {
+		leave, err := k.enterWhole()
+		if err != nil {
+			return nil, 0, err
+		}
+		defer leave()
 		l, err := k.layout(nil)
 		if err != nil {
 			return nil, 0, err

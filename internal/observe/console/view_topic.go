@@ -64,20 +64,14 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 		}
 		return found, nil
 	})
-	logEnds, epochs := map[replica]int64{}, map[int32]int32{}
+	logEnds := map[replica]int64{}
 	for _, a := range answers {
 		logEnds[a.replica] = a.offset
 	}
-	for _, r := range d.Reports {
-		for _, t := range cmp.Or(r.Metadata, new(kmsg.MetadataResponse)).Topics {
-			for i := 0; text(t.Topic) == name && i < len(t.Partitions); i++ {
-				epochs[t.Partitions[i].Partition] = max(epochs[t.Partitions[i].Partition], t.Partitions[i].LeaderEpoch)
-			}
-		}
-	}
 	starts, ends := l.offsets(keys, earliest), l.offsets(keys, latest)
 	for i, key := range keys {
-		detail := &partitionDetail{Epoch: epochs[key.Partition], Start: known(starts, key), End: known(ends, key), Why: d.why(key), Tier: d.Tiers[key]}
+		p, _ := d.Partition(key)
+		detail := &partitionDetail{Epoch: p.LeaderEpoch, Start: known(starts, key), End: known(ends, key), Why: d.why(key), Tier: d.Tiers[key]}
 		for _, id := range rows[i].Replicas {
 			detail.Ends = append(detail.Ends, known(logEnds, replica{key, int32(id)}))
 		}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -156,12 +157,13 @@ func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) 
 		if err != nil {
 			return nil, err
 		}
+		all := slices.Compact(slices.Sorted(maps.Values(minISR)))
 		for id, p := range t.Partitions() {
 			part := safety.Partition{
 				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
 				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing,
 			}
-			part.SetMinISR(minISR)
+			part.SetMinISR(minISR[p.Leader], all)
 			c.Partitions = append(c.Partitions, part)
 		}
 	}
