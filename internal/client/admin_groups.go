@@ -2,8 +2,9 @@ package client
 
 import (
 	"cmp"
-	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,17 +14,9 @@ import (
 
 // This file contains the AdminClient calls sent to group coordinators.
 
-// Coordinator is a group's coordinator.
-type Coordinator struct {
-	ID   int32
-	Host string
-	Port int32
-}
-
 // GroupDescription describes a consumer group using either protocol.
 type GroupDescription struct {
 	ID          string
-	Node        Coordinator
 	State       string
 	Assignor    string
 	Members     []GroupMember
@@ -46,87 +39,24 @@ type CommittedOffset struct {
 	Epoch  int32 // -1 if the consumer didn't provide one
 }
 
-// coordinatorMoved reports whether an error code means that the coordinator must be looked up
-// again.
-func coordinatorMoved(code int16) bool {
-	return code == kerr.CoordinatorLoadInProgress.Code || code == kerr.CoordinatorNotAvailable.Code || code == kerr.NotCoordinator.Code
-}
-
-// GroupCoordinator sends a request to a group's coordinator. codeOf returns the response's error
-// code, which may indicate that the group has moved to another coordinator.
-func (a *Admin) GroupCoordinator(call, group string, req kmsg.Request, codeOf func(kmsg.Response) int16) (kmsg.Response, Coordinator, error) {
-	return a.CoordinatorOf(call, 0, group, req, codeOf)
-}
-
-// CoordinatorOf is like coordinator, but for any kind of key: 0 for a group, 1 for a transactional
-// id.
-func (a *Admin) CoordinatorOf(call string, kind int8, key string, req kmsg.Request, codeOf func(kmsg.Response) int16) (kmsg.Response, Coordinator, error) {
-	var node Coordinator
-	finder := &anyNode{a: a}
-	resp, err := a.try(call, a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.CoordinatorType, find.CoordinatorKey, find.CoordinatorKeys = kind, key, []string{key}
-		found, err := find.RequestWith(ctx, finder)
-		if err != nil {
-			return nil, err
-		}
-		finder.attempts = 0
-		code, text := found.ErrorCode, found.ErrorMessage
-		node = Coordinator{found.NodeID, found.Host, found.Port}
-		if len(found.Coordinators) > 0 {
-			c := found.Coordinators[0]
-			code, text = c.ErrorCode, c.ErrorMessage
-			node = Coordinator{c.NodeID, c.Host, c.Port}
-		}
-		if coordinatorMoved(code) {
-			a.next++
-			return nil, notReady{code}
-		}
-		if code != 0 {
-			return nil, CodeError(code, text)
-		}
-		got, err := a.send(ctx, node.ID, req)
-		if err != nil {
-			return nil, err
-		}
-		if code := codeOf(got); coordinatorMoved(code) {
-			return nil, notReady{code}
-		}
-		return got, nil
-	})
-	return resp, node, err
-}
-
 // ListGroups requests the groups of all brokers. Empty filters select everything.
 func (a *Admin) ListGroups(types, states []string) ([]kmsg.ListGroupsResponseGroup, error) {
 	ids, err := a.brokers("findAllBrokers")
 	if err != nil {
 		return nil, &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: "Failed to find brokers to send ListGroups", Inner: nil}
 	}
+	responses, err := a.Brokers("listGroups", ids, func(int32) kmsg.Request {
+		req := kmsg.NewPtrListGroupsRequest()
+		req.TypesFilter, req.StatesFilter = types, states
+		return req
+	}, func(r kmsg.Response) int16 { return r.(*kmsg.ListGroupsResponse).ErrorCode })
+	if err != nil {
+		return nil, err
+	}
 	seen := map[string]bool{}
 	var groups []kmsg.ListGroupsResponseGroup
-	for _, id := range ids {
-		var resp *kmsg.ListGroupsResponse
-		_, err := a.try("listGroups", a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-			b, err := a.node(ctx, id)
-			if err != nil {
-				return nil, err
-			}
-			req := kmsg.NewPtrListGroupsRequest()
-			req.TypesFilter, req.StatesFilter = types, states
-			got, err := b.Request(ctx, req)
-			if err != nil {
-				return nil, err
-			}
-			resp = got.(*kmsg.ListGroupsResponse)
-			if coordinatorMoved(resp.ErrorCode) {
-				return nil, notReady{resp.ErrorCode}
-			}
-			return got, nil
-		})
-		if err != nil {
-			return nil, err
-		}
+	for _, r := range responses {
+		resp := r.(*kmsg.ListGroupsResponse)
 		if err := CodeError(resp.ErrorCode, nil); err != nil {
 			return nil, err
 		}
@@ -140,39 +70,30 @@ func (a *Admin) ListGroups(types, states []string) ([]kmsg.ListGroupsResponseGro
 	return groups, nil
 }
 
-// DescribeConsumerGroup describes a group. It first assumes that the group uses the consumer
-// protocol, and falls back to the request for classic groups.
-func (a *Admin) DescribeConsumerGroup(id string) (*GroupDescription, error) {
-	req := kmsg.NewPtrConsumerGroupDescribeRequest()
-	req.Groups = []string{id}
-	r, node, err := a.GroupCoordinator("describeConsumerGroups", id, req, func(r kmsg.Response) int16 {
-		if g := r.(*kmsg.ConsumerGroupDescribeResponse).Groups; len(g) > 0 {
-			return g[0].ErrorCode
-		}
-		return 0
-	})
-	if err != nil && !IsException(err, UnsupportedVersionException) {
-		return nil, err
-	}
-	if err == nil {
-		groups := r.(*kmsg.ConsumerGroupDescribeResponse).Groups
-		if len(groups) == 0 {
-			return nil, CodeError(kerr.UnknownServerError.Code, nil)
-		}
-		g := &groups[0]
-		switch g.ErrorCode {
-		case 0:
-			return modernGroup(g, node), nil
-		case kerr.GroupIDNotFound.Code, kerr.UnsupportedVersion.Code:
-		default:
-			return nil, CodeError(g.ErrorCode, g.ErrorMessage)
+// DescribeConsumerGroups describes groups. It first assumes that they use the consumer protocol,
+// and falls back to the request for classic groups.
+func (a *Admin) DescribeConsumerGroups(ids ...string) map[string]Answer[*GroupDescription] {
+	all := CoordinatorCall[*GroupDescription]{
+		Name:    "describeConsumerGroups",
+		Request: func(ids []string) kmsg.Request { return &kmsg.ConsumerGroupDescribeRequest{Groups: ids} },
+		Read: func(_ []string, resp kmsg.Response, answer func(string, *GroupDescription, error)) {
+			for _, g := range resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
+				answer(g.Group, modernGroup(&g), ErrorOf(CodeError(g.ErrorCode, g.ErrorMessage)))
+			}
+		},
+	}.Ask(a, ids...)
+	var classic []string
+	for id, g := range all {
+		if JavaCode(g.Err) == kerr.GroupIDNotFound.Code || IsException(g.Err, UnsupportedVersionException) {
+			classic = append(classic, id)
 		}
 	}
-	return a.DescribeClassicGroup(id)
+	maps.Copy(all, a.DescribeClassicGroups(classic...))
+	return all
 }
 
-func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *GroupDescription {
-	d := &GroupDescription{ID: g.Group, Node: node, State: g.State, Assignor: g.AssignorName, Epoch: &g.Epoch, TargetEpoch: &g.AssignmentEpoch}
+func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup) *GroupDescription {
+	d := &GroupDescription{ID: g.Group, State: g.State, Assignor: g.AssignorName, Epoch: &g.Epoch, TargetEpoch: &g.AssignmentEpoch}
 	for i := range g.Members {
 		m := &g.Members[i]
 		x := GroupMember{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, Rack: m.RackID, Epoch: &m.MemberEpoch}
@@ -198,31 +119,28 @@ func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *
 	return d
 }
 
-// DescribeClassicGroup is DescribeConsumerGroup for a group that is known to be classic.
-func (a *Admin) DescribeClassicGroup(id string) (*GroupDescription, error) {
-	req := kmsg.NewPtrDescribeGroupsRequest()
-	req.Groups = []string{id}
-	r, node, err := a.GroupCoordinator("describeConsumerGroups", id, req, func(r kmsg.Response) int16 {
-		if g := r.(*kmsg.DescribeGroupsResponse).Groups; len(g) > 0 {
-			return g[0].ErrorCode
-		}
-		return 0
-	})
-	if err != nil {
-		return nil, err
-	}
-	groups := r.(*kmsg.DescribeGroupsResponse).Groups
-	if len(groups) == 0 {
-		return nil, CodeError(kerr.UnknownServerError.Code, nil)
-	}
-	g := &groups[0]
+// DescribeClassicGroups is DescribeConsumerGroups for groups that are known to be classic.
+func (a *Admin) DescribeClassicGroups(ids ...string) map[string]Answer[*GroupDescription] {
+	return CoordinatorCall[*GroupDescription]{
+		Name:    "describeConsumerGroups",
+		Request: func(ids []string) kmsg.Request { return &kmsg.DescribeGroupsRequest{Groups: ids} },
+		Read: func(_ []string, resp kmsg.Response, answer func(string, *GroupDescription, error)) {
+			for _, g := range resp.(*kmsg.DescribeGroupsResponse).Groups {
+				d, err := classicGroup(&g)
+				answer(g.Group, d, err)
+			}
+		},
+	}.Ask(a, ids...)
+}
+
+func classicGroup(g *kmsg.DescribeGroupsResponseGroup) (*GroupDescription, error) {
 	if err := CodeError(g.ErrorCode, g.ErrorMessage); err != nil {
 		return nil, err
 	}
 	if g.ProtocolType != "" && g.ProtocolType != "consumer" {
-		return nil, IllegalArgument(fmt.Sprintf("GroupId %s is not a consumer group (%s).", id, g.ProtocolType))
+		return nil, IllegalArgument(fmt.Sprintf("GroupId %s is not a consumer group (%s).", g.Group, g.ProtocolType))
 	}
-	d := &GroupDescription{ID: g.Group, Node: node, State: g.State, Assignor: g.Protocol}
+	d := &GroupDescription{ID: g.Group, State: g.State, Assignor: g.Protocol}
 	for i := range g.Members {
 		m := &g.Members[i]
 		x := GroupMember{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost}
@@ -245,57 +163,68 @@ func (a *Admin) DescribeClassicGroup(id string) (*GroupDescription, error) {
 	return d, nil
 }
 
+// Committed has a group's committed offsets.
+type Committed = map[kafka.TopicPartition]CommittedOffset
+
 // GroupOffsets returns all committed offsets of a group. If stable is set, it waits until no
 // pending transaction can change them.
-func (a *Admin) GroupOffsets(id string, stable bool) (map[kafka.TopicPartition]CommittedOffset, error) {
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group, req.Topics, req.RequireStable = id, nil, stable
-	g := kmsg.NewOffsetFetchRequestGroup()
-	g.Group, g.Topics, g.MemberEpoch = id, nil, -1
-	req.Groups = []kmsg.OffsetFetchRequestGroup{g}
-	r, _, err := a.GroupCoordinator("listConsumerGroupOffsets", id, AtMost{req, 9}, func(r kmsg.Response) int16 {
-		resp := r.(*kmsg.OffsetFetchResponse)
-		if len(resp.Groups) == 0 {
-			return resp.ErrorCode
-		}
-		for _, t := range resp.Groups[0].Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode == kerr.UnstableOffsetCommit.Code {
-					return kerr.CoordinatorLoadInProgress.Code // a retriable error so that the request is sent again
-				}
+func (a *Admin) GroupOffsets(id string, stable bool) (Committed, error) {
+	answer := a.OffsetsOfGroups(stable, id)[id]
+	return answer.Value, answer.Err
+}
+
+// OffsetsOfGroups is GroupOffsets for many groups.
+func (a *Admin) OffsetsOfGroups(stable bool, ids ...string) map[string]Answer[Committed] {
+	return CoordinatorCall[Committed]{
+		Name: "listConsumerGroupOffsets",
+		Request: func(ids []string) kmsg.Request {
+			req := kmsg.NewPtrOffsetFetchRequest()
+			req.Group, req.RequireStable = ids[0], stable
+			for _, id := range ids {
+				req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: id, MemberEpoch: -1})
 			}
-		}
-		return resp.Groups[0].ErrorCode
-	})
-	if err != nil {
-		return nil, err
-	}
-	resp := r.(*kmsg.OffsetFetchResponse)
-	out := map[kafka.TopicPartition]CommittedOffset{}
-	var unreadable error
-	add := func(topic string, partition int32, offset int64, epoch int32, code int16) {
-		unreadable = cmp.Or(unreadable, OffsetError(code, nil))
-		if code == 0 && offset >= 0 {
-			out[kafka.TopicPartition{Topic: topic, Partition: partition}] = CommittedOffset{offset, epoch}
-		}
-	}
-	if len(resp.Groups) > 0 {
-		if err := CodeError(resp.Groups[0].ErrorCode, nil); err != nil {
-			return nil, err
-		}
-		for _, t := range resp.Groups[0].Topics {
-			for _, p := range t.Partitions {
-				add(t.Topic, p.Partition, p.Offset, p.LeaderEpoch, p.ErrorCode)
+			return AtMost{req, 9}
+		},
+		Read: func(ids []string, r kmsg.Response, answer func(string, Committed, error)) {
+			for _, g := range offsetFetchGroups(r.(*kmsg.OffsetFetchResponse), ids[0]) {
+				committed, err := committedOffsets(&g)
+				answer(g.Group, committed, err)
 			}
-		}
-		return out, unreadable
+		},
+	}.Ask(a, ids...)
+}
+
+// offsetFetchGroups returns the groups of a response. Before version 8, it is only about the first.
+func offsetFetchGroups(resp *kmsg.OffsetFetchResponse, first string) []kmsg.OffsetFetchResponseGroup {
+	if resp.Version >= 8 {
+		return resp.Groups
 	}
-	if err := CodeError(resp.ErrorCode, nil); err != nil {
-		return nil, err
-	}
+	g := kmsg.OffsetFetchResponseGroup{Group: first, ErrorCode: resp.ErrorCode}
 	for _, t := range resp.Topics {
+		topic := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			add(t.Topic, p.Partition, p.Offset, p.LeaderEpoch, p.ErrorCode)
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition(p))
+		}
+		g.Topics = append(g.Topics, topic)
+	}
+	return []kmsg.OffsetFetchResponseGroup{g}
+}
+
+func committedOffsets(g *kmsg.OffsetFetchResponseGroup) (Committed, error) {
+	if err := CodeError(g.ErrorCode, nil); err != nil {
+		return nil, err
+	}
+	out := Committed{}
+	var unreadable error
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == kerr.UnstableOffsetCommit.Code {
+				return nil, CodeError(kerr.CoordinatorLoadInProgress.Code, nil) // so that the request is sent again
+			}
+			unreadable = cmp.Or(unreadable, OffsetError(p.ErrorCode, nil))
+			if p.ErrorCode == 0 && p.Offset >= 0 {
+				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = CommittedOffset{p.Offset, p.LeaderEpoch}
+			}
 		}
 	}
 	return out, unreadable
@@ -329,13 +258,32 @@ func (a *Admin) CheckCoordinators(topic string) error {
 
 // AlterGroupOffsets commits offsets for a group without members.
 func (a *Admin) AlterGroupOffsets(id string, offsets map[kafka.TopicPartition]int64) error {
+	return a.AlterOffsetsOfGroups(map[string]map[kafka.TopicPartition]int64{id: offsets})[id].Err
+}
+
+// AlterOffsetsOfGroups is AlterGroupOffsets for many groups. It doesn't wait for one commit before
+// it sends the next.
+func (a *Admin) AlterOffsetsOfGroups(offsets map[string]map[kafka.TopicPartition]int64) map[string]Answer[struct{}] {
+	return CoordinatorCall[struct{}]{
+		Name: "alterConsumerGroupOffsets", OneKey: true,
+		// The AdminClient uses the latest version that identifies topics by name.
+		Request: func(ids []string) kmsg.Request { return AtMost{commitRequest(ids[0], offsets[ids[0]]), 9} },
+		Read: func(ids []string, resp kmsg.Response, answer func(string, struct{}, error)) {
+			var first int16
+			for _, t := range resp.(*kmsg.OffsetCommitResponse).Topics {
+				for _, p := range t.Partitions {
+					first = cmp.Or(first, p.ErrorCode)
+				}
+			}
+			answer(ids[0], struct{}{}, ErrorOf(CodeError(first, nil)))
+		},
+	}.Ask(a, slices.Collect(maps.Keys(offsets))...)
+}
+
+func commitRequest(id string, offsets map[kafka.TopicPartition]int64) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = id, -1
-	keys := make([]kafka.TopicPartition, 0, len(offsets))
-	for k := range offsets {
-		keys = append(keys, k)
-	}
-	ByTopic(keys, func(topic string, partitions []int32) {
+	ByTopic(SortedPartitions(offsets), func(topic string, partitions []int32) {
 		t := kmsg.NewOffsetCommitRequestTopic()
 		t.Topic = topic
 		for _, id := range partitions {
@@ -345,25 +293,7 @@ func (a *Admin) AlterGroupOffsets(id string, offsets map[kafka.TopicPartition]in
 		}
 		req.Topics = append(req.Topics, t)
 	})
-	first := func(r kmsg.Response) int16 {
-		for _, t := range r.(*kmsg.OffsetCommitResponse).Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode != 0 {
-					return p.ErrorCode
-				}
-			}
-		}
-		return 0
-	}
-	// The AdminClient uses the latest version that identifies topics by name.
-	r, _, err := a.GroupCoordinator("alterConsumerGroupOffsets", id, AtMost{req, 9}, first)
-	if err != nil {
-		return err
-	}
-	if err := CodeError(first(r), nil); err != nil {
-		return err
-	}
-	return nil
+	return req
 }
 
 // AtMost is a request sent with at most the given version.
@@ -451,22 +381,15 @@ func (a *Admin) SetGroupConfig(id, key, value string) error {
 	return nil
 }
 
-// DeleteGroup deletes a group.
-func (a *Admin) DeleteGroup(id string) error {
-	req := kmsg.NewPtrDeleteGroupsRequest()
-	req.Groups = []string{id}
-	code := func(r kmsg.Response) int16 {
-		if g := r.(*kmsg.DeleteGroupsResponse).Groups; len(g) > 0 {
-			return g[0].ErrorCode
-		}
-		return 0
-	}
-	r, _, err := a.GroupCoordinator("deleteConsumerGroups", id, req, code)
-	if err != nil {
-		return err
-	}
-	if err := CodeError(code(r), nil); err != nil {
-		return err
-	}
-	return nil
+// DeleteGroups deletes groups.
+func (a *Admin) DeleteGroups(ids ...string) map[string]Answer[struct{}] {
+	return CoordinatorCall[struct{}]{
+		Name:    "deleteConsumerGroups",
+		Request: func(ids []string) kmsg.Request { return &kmsg.DeleteGroupsRequest{Groups: ids} },
+		Read: func(_ []string, resp kmsg.Response, answer func(string, struct{}, error)) {
+			for _, g := range resp.(*kmsg.DeleteGroupsResponse).Groups {
+				answer(g.Group, struct{}{}, ErrorOf(CodeError(g.ErrorCode, nil)))
+			}
+		},
+	}.Ask(a, ids...)
 }

@@ -24,8 +24,7 @@ type OffsetResult struct {
 func (a *Admin) ListOffsets(of []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]OffsetResult {
 	out := make(map[kafka.TopicPartition]OffsetResult)
 	deadline := time.Now().Add(a.Timeout)
-	pending := of
-	for {
+	for pending := of; len(pending) > 0; {
 		again := a.listOffsetsOnce(pending, timestamp, out)
 		if len(again) == 0 {
 			return out
@@ -39,6 +38,7 @@ func (a *Admin) ListOffsets(of []kafka.TopicPartition, timestamp int64) map[kafk
 		pending = again
 		_ = Sleep(a.Context, max(a.Config.Duration("retry.backoff.ms"), 50*time.Millisecond))
 	}
+	return out
 }
 
 // listOffsetsOnce adds results to out and returns the partitions to retry.
@@ -96,6 +96,7 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 			fail(k, CodeError(3, nil))
 		}
 	}
+	var all []*exchange
 	for leader, topics := range byLeader {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID = -1
@@ -113,9 +114,13 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		r, err := a.Leader(leader, req)
+		all = append(all, &exchange{node: leader, req: req})
+	}
+	a.askLeaders(all...)
+	for _, x := range all {
+		r, err := x.resp, x.err
 		if err != nil {
-			for name, ids := range topics {
+			for name, ids := range byLeader[x.node] {
 				for _, p := range ids {
 					k := kafka.TopicPartition{Topic: name, Partition: p}
 					out[k] = (OffsetResult{Err: err})

@@ -1,6 +1,6 @@
 package client
 
-// This file decides which node gets a request. admin_groups.go does that for coordinators.
+// This file decides which node gets a request. See admin_coordinators.go too.
 //
 // Kafka's AdminClient uses the bootstrap servers only for Metadata. We stay with one as long as it
 // is as good as any other broker: it has applied our own changes when it answers, and it may be the
@@ -17,7 +17,6 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -76,29 +75,17 @@ func (a *Admin) Broker(call string, id int32, timeout time.Duration, req kmsg.Re
 
 // send makes one attempt.
 func (a *Admin) send(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
-	b, err := a.node(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := b.Request(ctx, req)
-	if err != nil {
-		delete(a.addrs, id) // the address may have changed
-	}
-	return resp, err
+	x := &exchange{node: id, req: req}
+	a.sendAll(ctx, []*exchange{x})
+	return x.resp, x.err
 }
 
 // Leader sends a request to the leader of some partitions, once. Without an answer, the error has
 // the code NETWORK_EXCEPTION: the caller must look the leaders up again.
 func (a *Admin) Leader(id int32, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(a.Context, a.Config.Duration("request.timeout.ms"))
-	defer cancel()
-	resp, err := a.send(ctx, id, req)
-	if err == nil {
-		return resp, nil
-	} else if final := FinalError(err); final != nil {
-		return nil, final
-	}
-	return nil, CodeError(kerr.NetworkException.Code, nil)
+	x := &exchange{node: id, req: req}
+	a.askLeaders(x)
+	return x.resp, x.err
 }
 
 // Controller sends a request that the controller decides. In controller mode it goes to the active

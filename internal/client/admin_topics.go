@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"slices"
 	"sort"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,35 +42,52 @@ func (a *Admin) TopicNames() ([]string, error) {
 // TopicPartitions returns the partitions of each topic. The error names the first topic that
 // failed.
 func (a *Admin) TopicPartitions(names []string) (map[string][]kmsg.MetadataResponseTopicPartition, error) {
-	out := map[string][]kmsg.MetadataResponseTopicPartition{}
+	out, described := map[string][]kmsg.MetadataResponseTopicPartition{}, a.DescribeTopics(names)
 	for _, name := range names {
-		partitions, err := a.DescribeTopic(name)
-		if err != nil {
+		if err := described[name].Err; err != nil {
 			return nil, err
 		}
-		out[name] = partitions
+		out[name] = described[name].Partitions
 	}
 	return out, nil
 }
 
+// TopicResult is a topic's partitions in order, or why they are unknown.
+type TopicResult struct {
+	Partitions []kmsg.MetadataResponseTopicPartition
+	Err        error
+}
+
+// DescribeTopics returns a result for each topic, from one request.
+func (a *Admin) DescribeTopics(names []string) map[string]TopicResult {
+	if len(names) == 0 {
+		return nil
+	}
+	keys := make([]kafka.TopicPartition, len(names))
+	for i, name := range names {
+		keys[i].Topic = name
+	}
+	topics, err := a.TopicsOf("describeTopics", keys)
+	if err == nil {
+		err = CodeError(kerr.UnknownTopicOrPartition.Code, nil) // for those that the response leaves out
+	}
+	out := make(map[string]TopicResult, len(names))
+	for _, name := range names {
+		out[name] = TopicResult{Err: err}
+	}
+	for _, t := range topics {
+		if t.Topic != nil {
+			slices.SortFunc(t.Partitions, func(p, q kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(p.Partition, q.Partition) })
+			out[*t.Topic] = TopicResult{t.Partitions, ErrorOf(CodeError(t.ErrorCode, nil))}
+		}
+	}
+	return out
+}
+
 // DescribeTopic returns a topic's partitions.
 func (a *Admin) DescribeTopic(name string) ([]kmsg.MetadataResponseTopicPartition, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	t := kmsg.NewMetadataRequestTopic()
-	t.Topic = &name
-	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{t}, false
-	r, err := a.Any("describeTopics", req)
-	if err != nil {
-		return nil, err
-	}
-	topics := r.(*kmsg.MetadataResponse).Topics
-	if len(topics) == 0 {
-		return nil, CodeError(kerr.UnknownTopicOrPartition.Code, nil)
-	}
-	if err := CodeError(topics[0].ErrorCode, nil); err != nil {
-		return nil, err
-	}
-	return topics[0].Partitions, nil
+	t := a.DescribeTopics([]string{name})[name]
+	return t.Partitions, t.Err
 }
 
 // TopicsOf returns the metadata of the partitions' topics.

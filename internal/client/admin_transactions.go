@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,22 +20,18 @@ func (a *Admin) ListTransactions(req *kmsg.ListTransactionsRequest) ([]ListedTra
 	if err != nil {
 		return nil, err
 	}
-	var out []ListedTransaction
-	for _, id := range ids {
-		r, err := a.try("listTransactions", a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-			b, err := a.node(ctx, id)
-			if err != nil {
-				return nil, err
-			}
-			resp, err := req.RequestWith(ctx, b)
-			if err == nil && resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
-				err = notReady{resp.ErrorCode}
-			}
-			return resp, err
-		})
-		if err != nil {
-			return nil, err
+	responses, err := a.Brokers("listTransactions", ids, func(int32) kmsg.Request { return new(*req) }, func(r kmsg.Response) int16 {
+		if code := r.(*kmsg.ListTransactionsResponse).ErrorCode; code == kerr.CoordinatorLoadInProgress.Code {
+			return code
 		}
+		return 0
+	})
+	if err != nil {
+		return nil, err
+	}
+	var out []ListedTransaction
+	for i, r := range responses {
+		id := ids[i]
 		resp := r.(*kmsg.ListTransactionsResponse)
 		if resp.ErrorCode != 0 {
 			return nil, Exception("KafkaException", fmt.Sprintf("ListTransactions request sent to broker %d failed with an unexpected exception", id))

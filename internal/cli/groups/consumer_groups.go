@@ -1,12 +1,14 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"regexp/syntax"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,9 +21,8 @@ import (
 // consumerGroups implements kafka-consumer-groups.
 type consumerGroups struct {
 	*tool.CommandLine
-	admin *client.Admin
-	// current returns a group's offsets. An offset is negative if the group has none yet.
-	current func(group string) (map[kafka.TopicPartition]client.CommittedOffset, error)
+	*lookups
+	now time.Time // one moment for all groups
 	// inFile contains the offsets in --from-file by group, once the file has been read.
 	inFile map[string]map[kafka.TopicPartition]int64
 
@@ -38,9 +39,6 @@ type consumerGroups struct {
 // RunConsumerGroups implements kafka-consumer-groups.
 func RunConsumerGroups(e *tool.Env) int {
 	g := &consumerGroups{CommandLine: tool.NewCommandLine(e)}
-	g.current = func(group string) (map[kafka.TopicPartition]client.CommittedOffset, error) {
-		return g.admin.GroupOffsets(group, false)
-	}
 	return tool.Run(g.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
 }
 
@@ -276,10 +274,12 @@ func (g *consumerGroups) connected(action func() error) error {
 	if err != nil {
 		return client.RuntimeError(err)
 	}
-	if g.admin, err = g.Env.NewAdmin(props); err != nil {
+	admin, err := g.Env.NewAdmin(props)
+	if err != nil {
 		return err
 	}
-	defer g.admin.Close()
+	defer admin.Close()
+	g.lookups, g.now = newLookups(admin), time.Now()
 	ms, _, err := g.Long(g.timeout)
 	if err != nil {
 		return err
@@ -422,24 +422,30 @@ func (g *consumerGroups) deleteGroups() error {
 	if err != nil {
 		return err
 	}
-	g.deleteEach("consumer", ids, g.admin.DeleteGroup)
+	g.deleteEach("consumer", ids, func(string) error { return nil })
 	return nil
 }
 
-// deleteEach deletes groups of one kind and prints the results.
-func (g *consumerGroups) deleteEach(kind string, ids []string, remove func(id string) error) {
+// deleteEach deletes the groups of one kind that pass a check, prints the results, and returns the
+// groups that are gone.
+func (g *consumerGroups) deleteEach(kind string, ids []string, check func(id string) error) (gone []string) {
+	refused := map[string]error{}
+	for _, id := range ids {
+		refused[id] = check(id)
+	}
+	answers := g.admin.DeleteGroups(slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return refused[id] != nil })...)
 	var deleted, failed []string
 	for _, id := range ids {
-		if err := remove(id); err != nil {
+		if err := cmp.Or(refused[id], answers[id].Err); err != nil {
 			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %s", id, client.JavaLine(err)))
 		} else {
-			deleted = append(deleted, "'"+id+"'")
+			gone, deleted = append(gone, id), append(deleted, "'"+id+"'")
 		}
 	}
 	names := strings.Join(deleted, ", ")
 	if len(failed) == 0 {
 		g.Env.Printf("Deletion of requested %s groups (%s) was successful.\n", kind, names)
-		return
+		return gone
 	}
 	g.fail("Deletion of some " + kind + " groups failed:")
 	for _, f := range failed {
@@ -451,6 +457,7 @@ func (g *consumerGroups) deleteEach(kind string, ids []string, remove func(id st
 		}
 		g.Env.Printf("\nThese %s groups were deleted successfully: %s\n", kind, names)
 	}
+	return gone
 }
 
 // checkOptions validates the command line for share groups and streams groups. Only one of

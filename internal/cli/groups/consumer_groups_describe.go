@@ -20,21 +20,29 @@ func (g *consumerGroups) describeGroups() error {
 		return err
 	}
 	slices.Sort(ids)
-	var all []*client.GroupDescription
-	for _, id := range slices.Compact(ids) {
-		d, err := g.admin.DescribeConsumerGroup(id)
-		if err != nil {
+	g.groups = slices.Compact(ids)
+	answers := g.admin.DescribeConsumerGroups(g.groups...)
+	for _, id := range g.groups {
+		if err := answers[id].Err; err != nil {
 			return client.ExecutionError(err)
 		}
-		all = append(all, d)
 	}
-	for _, d := range all {
+	if g.CountGiven(g.members, g.state) == 0 {
+		g.expectCommitted()
+		for _, answer := range answers {
+			for _, m := range answer.Value.Members {
+				g.expect(slices.Values(m.Assigned))
+			}
+		}
+	}
+	for _, id := range g.groups {
+		d := answers[id].Value
 		var err error
 		switch {
 		case g.Has(g.members):
 			g.printMembers(d)
 		case g.Has(g.state):
-			g.printState(d)
+			g.printState(d, answers[id].Node)
 		default:
 			err = g.printOffsets(d)
 		}
@@ -69,7 +77,7 @@ type offsetRow struct {
 }
 
 func (g *consumerGroups) printOffsets(d *client.GroupDescription) error {
-	committed, err := g.admin.GroupOffsets(d.ID, false)
+	committed, err := g.current(d.ID)
 	if err != nil {
 		return client.RuntimeError(client.ExecutionError(err))
 	}
@@ -138,28 +146,16 @@ func (g *consumerGroups) printOffsets(d *client.GroupDescription) error {
 // it has no leader or its topic was deleted. For a group with a deleted topic, Kafka's tool prints
 // nothing at all.
 func (g *consumerGroups) addEnds(rows []offsetRow, committed map[kafka.TopicPartition]client.CommittedOffset) error {
-	led := map[kafka.TopicPartition]bool{}
-	asked := map[string]bool{}
-	for _, r := range rows {
-		if asked[r.Topic] {
-			continue
-		}
-		asked[r.Topic] = true
-		partitions, err := g.admin.DescribeTopic(r.Topic)
-		if err != nil && client.JavaCode(err) != kerr.UnknownTopicOrPartition.Code {
-			return client.RuntimeError(client.ExecutionError(err))
-		}
-		for _, p := range partitions {
-			led[kafka.TopicPartition{Topic: r.Topic, Partition: p.Partition}] = p.Leader >= 0
-		}
-	}
 	var ask []kafka.TopicPartition
 	for _, r := range rows {
-		if led[r.TopicPartition] {
+		leader, _, err := g.leader(r.TopicPartition)
+		if err != nil && client.JavaCode(err) != kerr.UnknownTopicOrPartition.Code {
+			return client.RuntimeError(client.ExecutionError(err))
+		} else if leader >= 0 {
 			ask = append(ask, r.TopicPartition)
 		}
 	}
-	ends := g.admin.ListOffsets(ask, -1)
+	ends := g.listOffsets(ask, -1)
 	for i := range rows {
 		r := &rows[i]
 		if c, ok := committed[r.TopicPartition]; ok {
@@ -237,11 +233,11 @@ func assignmentText(keys []kafka.TopicPartition) string {
 	return strings.Join(topics, ";")
 }
 
-func (g *consumerGroups) printState(d *client.GroupDescription) {
+func (g *consumerGroups) printState(d *client.GroupDescription, at client.Coordinator) {
 	if !g.describable(d, 1) {
 		return
 	}
-	node := fmt.Sprintf("%s:%d  (%d)", d.Node.Host, d.Node.Port, d.Node.ID)
+	node := fmt.Sprintf("%s:%d  (%d)", at.Host, at.Port, at.ID)
 	assignor := d.Assignor
 	if assignor == "" {
 		assignor = missing

@@ -28,6 +28,7 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 	}
 	results := map[kafka.TopicPartition]error{}
 	var keys []kafka.TopicPartition
+	topics := g.wholeTopics()
 	for _, arg := range g.All(g.topic) {
 		if strings.Contains(arg, ":") {
 			some, err := topicArg(arg)
@@ -37,7 +38,7 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 			keys = append(keys, some...)
 			continue
 		}
-		partitions, err := g.admin.DescribeTopic(arg)
+		partitions, err := topics[arg].Partitions, topics[arg].Err
 		if err != nil {
 			results[kafka.TopicPartition{Topic: arg, Partition: -1}] = client.ExecutionError(err)
 			continue
@@ -48,6 +49,11 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 	}
 	g.deletePartitionOffsets(id, keys, results)
 	return nil
+}
+
+// wholeTopics describes the topics that the options name without partitions.
+func (g *consumerGroups) wholeTopics() map[string]client.TopicResult {
+	return g.describeTopics(slices.DeleteFunc(slices.Clone(g.All(g.topic)), func(arg string) bool { return strings.Contains(arg, ":") })...)
 }
 
 // deletePartitionOffsets deletes offsets, and prints their results together with the given ones.
@@ -134,34 +140,60 @@ func (p *resetPlan) keys() []kafka.TopicPartition {
 	return keys
 }
 
-// resetOffsets implements --reset-offsets.
-func (g *consumerGroups) resetOffsets() error {
-	ids, err := g.chosen()
-	if err != nil {
+// resetOffsets implements --reset-offsets. It changes no group before all plans are made.
+func (g *consumerGroups) resetOffsets() (err error) {
+	if g.groups, err = g.chosen(); err != nil {
 		return err
 	}
+	answers := g.admin.DescribeConsumerGroups(g.groups...)
+	g.expectReset()
 	var plans []resetPlan
-	for _, id := range ids {
-		d, err := g.admin.DescribeConsumerGroup(id)
+	for _, id := range g.groups {
+		d, err := answers[id].Value, answers[id].Err
 		if err != nil && client.JavaCode(err) != kerr.GroupIDNotFound.Code {
 			return client.RuntimeError(client.ExecutionError(err))
 		}
 		plan := resetPlan{group: id}
 		if err == nil && d.State != "Empty" && d.State != "Dead" {
 			g.fail(fmt.Sprintf("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", id, d.State))
-		} else {
-			if plan.offsets, err = g.newOffsets(id); err != nil {
-				return err
-			}
-			if g.Has(g.execute) && !g.Has(g.dryRun) && len(plan.offsets) > 0 {
-				if err := g.admin.AlterGroupOffsets(id, plan.offsets); err != nil {
-					return err
-				}
-			}
+		} else if plan.offsets, err = g.newOffsets(id); err != nil {
+			return err
 		}
 		plans = append(plans, plan)
 	}
+	if g.Has(g.execute) {
+		if err := g.commit(plans); err != nil {
+			return err
+		}
+	}
 	g.printPlans(plans)
+	return nil
+}
+
+// expectReset expects the partitions that differ between the groups of a reset.
+func (g *consumerGroups) expectReset() {
+	if g.Has(g.allTopics) {
+		g.expectCommitted()
+	}
+}
+
+// commit carries out plans. Of several plans, it reports and empties those that fail.
+func (g *consumerGroups) commit(plans []resetPlan) error {
+	offsets := map[string]map[kafka.TopicPartition]int64{}
+	for _, p := range plans {
+		if len(p.offsets) > 0 {
+			offsets[p.group] = p.offsets
+		}
+	}
+	answers := g.admin.AlterOffsetsOfGroups(offsets)
+	for i, p := range plans {
+		if err := answers[p.group].Err; err != nil && len(plans) == 1 {
+			return err
+		} else if err != nil {
+			g.fail(fmt.Sprintf("Resetting the offsets of group '%s' failed due to %s", p.group, client.JavaLine(err)))
+			plans[i].offsets = nil
+		}
+	}
 	return nil
 }
 
@@ -216,6 +248,7 @@ func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, e
 			keys = append(keys, k)
 		}
 	case g.Has(g.topic):
+		topics := g.wholeTopics()
 		for _, arg := range g.All(g.topic) {
 			if strings.Contains(arg, ":") {
 				some, err := topicArg(arg)
@@ -225,7 +258,7 @@ func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, e
 				keys = append(keys, some...)
 				continue
 			}
-			partitions, err := g.admin.DescribeTopic(arg)
+			partitions, err := topics[arg].Partitions, topics[arg].Err
 			if err != nil {
 				return nil, err
 			}
@@ -242,23 +275,15 @@ func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, e
 
 // checkPartitions checks that all partitions exist and have a leader.
 func (g *consumerGroups) checkPartitions(keys []kafka.TopicPartition) error {
-	topics := map[string]bool{}
+	var names, unknown, leaderless []string
 	for _, k := range keys {
-		topics[k.Topic] = true
+		names = append(names, k.Topic)
 	}
-	described, err := g.admin.TopicPartitions(slices.Sorted(maps.Keys(topics)))
-	if err != nil {
-		return client.RuntimeError(client.ExecutionError(err))
-	}
-	leaders := map[kafka.TopicPartition]int32{}
-	for name, partitions := range described {
-		for _, p := range partitions {
-			leaders[kafka.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
-		}
-	}
-	var unknown, leaderless []string
+	g.describeTopics(names...)
 	for _, k := range keys {
-		if leader, ok := leaders[k]; !ok {
+		if leader, exists, err := g.leader(k); err != nil {
+			return client.RuntimeError(client.ExecutionError(err))
+		} else if !exists {
 			unknown = append(unknown, k.String())
 		} else if leader < 0 {
 			leaderless = append(leaderless, k.String())
@@ -326,7 +351,7 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 		if err != nil {
 			return nil, err
 		}
-		return g.offsetsFrom(keys, time.Now().Add(-d))
+		return g.offsetsFrom(keys, g.now.Add(-d))
 	case g.Has(g.fromFile):
 		return g.offsetsInFile(id)
 	}
@@ -340,7 +365,12 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 // offsetsAt returns the partitions' offsets at one of the protocol's special timestamps.
 func (g *consumerGroups) offsetsAt(keys []kafka.TopicPartition, timestamp int64) (map[kafka.TopicPartition]int64, error) {
 	out := map[kafka.TopicPartition]int64{}
-	for k, r := range g.admin.ListOffsets(keys, timestamp) {
+	known := g.listOffsets(keys, timestamp)
+	for _, k := range keys {
+		r, ok := known[k]
+		if !ok {
+			continue
+		}
 		if r.Err != nil {
 			return nil, client.RuntimeError(client.ExecutionError(r.Err))
 		}
@@ -498,6 +528,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 			keys, lines[r.TopicPartition] = append(keys, r.TopicPartition), r.line
 		}
 	}
+	g.expect(slices.Values(keys))
 	unknown, err := g.admin.UnknownPartitions("describeTopics", keys)
 	if err != nil {
 		return client.RuntimeError(client.ExecutionError(err))

@@ -17,7 +17,6 @@ type shareGroups struct{ consumerGroups }
 // RunShareGroups implements kafka-share-groups.
 func RunShareGroups(e *tool.Env) int {
 	g := &shareGroups{consumerGroups{CommandLine: tool.NewCommandLine(e)}}
-	g.current = g.startOffsets
 	return tool.Run(g.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
 }
 
@@ -42,6 +41,7 @@ func (g *shareGroups) run() error {
 		return err
 	}
 	return g.report("share", g.connected(func() error {
+		g.committed.fetch = g.startOffsets
 		switch {
 		case g.Has(g.list):
 			return g.listGroups()
@@ -157,7 +157,7 @@ func (g *shareGroups) deleteGroups() error {
 		case "": // DeleteGroups would delete a group of any type
 			return client.Exception("GroupIdNotFoundException", "Group '"+id+"' is not a share group.")
 		case "Empty":
-			return g.admin.DeleteGroup(id)
+			return nil
 		}
 		return client.Exception("GroupNotEmptyException", "Share group '"+id+"' is not EMPTY.")
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kerr"
 )
 
 func (g *shareGroups) describeGroups() error {
@@ -20,8 +19,13 @@ func (g *shareGroups) describeGroups() error {
 	if err != nil {
 		return err
 	}
+	described := g.descriptions(ids...)
+	var positions map[string]client.Answer[sharePositions]
+	if g.CountGiven(g.members, g.state) == 0 {
+		positions = g.positions(ids...)
+	}
 	for _, id := range ids {
-		d, node, err := g.description(id)
+		d, node, err := described[id].Value, described[id].Node, described[id].Err
 		if err != nil {
 			return client.ExecutionError(err)
 		}
@@ -36,7 +40,7 @@ func (g *shareGroups) describeGroups() error {
 				[]shareColumn{{"GROUP", 15}, {"COORDINATOR (ID)", 25}, {"STATE", 15}, {"GROUP-EPOCH", 12}, {"ASSIGNMENT-EPOCH", 17}, {"#MEMBERS", 0}},
 				[][]any{{id, fmt.Sprintf("%s:%d  (%d)", node.Host, node.Port, node.ID), d.GroupState, d.GroupEpoch, d.AssignmentEpoch, len(d.Members)}}))
 		default:
-			if err := g.printOffsets(id); err != nil {
+			if err := g.printOffsets(id, positions[id]); err != nil {
 				return err
 			}
 		}
@@ -59,18 +63,16 @@ func askGroup[R kmsg.Response](a *client.Admin, call, id string, req kmsg.Reques
 	return got.(R), node, nil
 }
 
-func (g *shareGroups) description(id string) (*kmsg.ShareGroupDescribeResponseGroup, client.Coordinator, error) {
-	req := &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{id}}
-	resp, node, err := askGroup(g.admin, "describeShareGroups", id, req, func(r *kmsg.ShareGroupDescribeResponse) (int16, *string) {
-		if len(r.Groups) == 0 {
-			return kerr.UnknownServerError.Code, nil
-		}
-		return r.Groups[0].ErrorCode, r.Groups[0].ErrorMessage
-	})
-	if err != nil {
-		return nil, node, err
-	}
-	return &resp.Groups[0], node, nil
+func (g *shareGroups) descriptions(ids ...string) map[string]client.Answer[*kmsg.ShareGroupDescribeResponseGroup] {
+	return client.CoordinatorCall[*kmsg.ShareGroupDescribeResponseGroup]{
+		Name:    "describeShareGroups",
+		Request: func(ids []string) kmsg.Request { return &kmsg.ShareGroupDescribeRequest{GroupIDs: ids} },
+		Read: func(_ []string, resp kmsg.Response, answer func(string, *kmsg.ShareGroupDescribeResponseGroup, error)) {
+			for _, d := range resp.(*kmsg.ShareGroupDescribeResponse).Groups {
+				answer(d.GroupID, &d, client.ErrorOf(client.CodeError(d.ErrorCode, d.ErrorMessage)))
+			}
+		},
+	}.Ask(g.admin, ids...)
 }
 
 func (g *shareGroups) printMembers(d *kmsg.ShareGroupDescribeResponseGroup) {
@@ -93,8 +95,8 @@ func (g *shareGroups) printMembers(d *kmsg.ShareGroupDescribeResponseGroup) {
 	}
 }
 
-func (g *shareGroups) printOffsets(id string) error {
-	positions, err := g.positions(id)
+func (g *shareGroups) printOffsets(id string, answer client.Answer[sharePositions]) error {
+	positions, err := answer.Value, answer.Err
 	if err != nil {
 		return err
 	}

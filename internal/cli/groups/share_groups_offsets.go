@@ -12,23 +12,35 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-type sharePosition = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
+type sharePositions = map[kafka.TopicPartition]kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
-// positions returns a group's partitions. Like the AdminClient, it omits those with an error, but
+func (g *shareGroups) positions(ids ...string) map[string]client.Answer[sharePositions] {
+	return client.CoordinatorCall[sharePositions]{
+		Name: "listShareGroupOffsets",
+		Request: func(ids []string) kmsg.Request {
+			req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+			for _, id := range ids {
+				req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: id})
+			}
+			return req
+		},
+		Read: func(_ []string, resp kmsg.Response, answer func(string, sharePositions, error)) {
+			for _, group := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
+				positions, err := g.positionsIn(&group)
+				answer(group.GroupID, positions, err)
+			}
+		},
+	}.Ask(g.admin, ids...)
+}
+
+// positionsIn returns a group's partitions. Like the AdminClient, it omits those with an error, but
 // not for a reset, which would move them to the end.
-func (g *shareGroups) positions(id string) (map[kafka.TopicPartition]sharePosition, error) {
-	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}}
-	resp, _, err := askGroup(g.admin, "listShareGroupOffsets", id, req, func(r *kmsg.DescribeShareGroupOffsetsResponse) (int16, *string) {
-		if len(r.Groups) == 0 {
-			return kerr.UnknownServerError.Code, nil
-		}
-		return r.Groups[0].ErrorCode, r.Groups[0].ErrorMessage
-	})
-	if err != nil {
+func (g *shareGroups) positionsIn(group *kmsg.DescribeShareGroupOffsetsResponseGroup) (sharePositions, error) {
+	if err := client.CodeError(group.ErrorCode, group.ErrorMessage); err != nil {
 		return nil, err
 	}
-	out := map[kafka.TopicPartition]sharePosition{}
-	for _, t := range resp.Groups[0].Topics {
+	out := sharePositions{}
+	for _, t := range group.Topics {
 		for _, p := range t.Partitions {
 			if err := client.OffsetError(p.ErrorCode, p.ErrorMessage); err != nil && g.Has(g.reset) {
 				return nil, err
@@ -40,13 +52,16 @@ func (g *shareGroups) positions(id string) (map[kafka.TopicPartition]sharePositi
 	return out, nil
 }
 
-func (g *shareGroups) startOffsets(id string) (map[kafka.TopicPartition]client.CommittedOffset, error) {
-	positions, err := g.positions(id)
-	out := map[kafka.TopicPartition]client.CommittedOffset{}
-	for k, p := range positions {
-		out[k] = client.CommittedOffset{Offset: p.StartOffset, Epoch: p.LeaderEpoch}
+func (g *shareGroups) startOffsets(ids ...string) map[string]client.Answer[client.Committed] {
+	out := map[string]client.Answer[client.Committed]{}
+	for id, positions := range g.positions(ids...) {
+		starts := client.Committed{}
+		for k, p := range positions.Value {
+			starts[k] = client.CommittedOffset{Offset: p.StartOffset, Epoch: p.LeaderEpoch}
+		}
+		out[id] = client.Answer[client.Committed]{Value: starts, Err: positions.Err}
 	}
-	return out, err
+	return out
 }
 
 // resetOffsets implements --reset-offsets.
@@ -55,7 +70,8 @@ func (g *shareGroups) resetOffsets() error {
 	if err != nil {
 		return err
 	}
-	switch d, _, err := g.description(id); {
+	described := g.descriptions(id)[id]
+	switch d, err := described.Value, described.Err; {
 	case err != nil && client.JavaCode(err) != kerr.GroupIDNotFound.Code:
 		g.Env.Errorf("%v", err)
 		return tool.Exit(1)

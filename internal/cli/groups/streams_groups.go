@@ -9,21 +9,19 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/kafka"
 )
 
 // streamsGroups implements kafka-streams-groups. It changes offsets like kafka-consumer-groups.
 type streamsGroups struct {
 	consumerGroups
+	described batch[string, client.Answer[*streamsDescription]]
+
 	topology, internalTopic, allInternalTopics *tool.Option
 }
 
 // RunStreamsGroups implements kafka-streams-groups.
 func RunStreamsGroups(e *tool.Env) int {
 	g := &streamsGroups{consumerGroups: consumerGroups{CommandLine: tool.NewCommandLine(e)}}
-	g.current = func(group string) (map[kafka.TopicPartition]client.CommittedOffset, error) {
-		return g.admin.GroupOffsets(group, false)
-	}
 	return tool.Run(g.run, func(err error) { e.Errorf("%s", err) })
 }
 
@@ -58,6 +56,9 @@ func (g *streamsGroups) run() error {
 }
 
 func (g *streamsGroups) act() error {
+	g.described.fetch = func(ids ...string) map[string]client.Answer[*streamsDescription] {
+		return describeStreamsGroups(g.admin, g.Has(g.topology), ids...)
+	}
 	switch {
 	case g.Has(g.list):
 		return g.listGroups()
@@ -72,6 +73,7 @@ func (g *streamsGroups) act() error {
 		}
 		ids = slices.Sorted(maps.Keys(states))
 	}
+	g.groups = ids
 	switch {
 	case g.Has(g.describe):
 		return g.describeGroups(ids)

@@ -44,6 +44,7 @@ func (g *streamsGroups) deleteInputOffsets() error {
 }
 
 func (g *streamsGroups) resetOffsets(ids []string) error {
+	g.expectReset()
 	var plans []resetPlan
 	for _, id := range ids {
 		offsets, err := g.resetGroup(id)
@@ -162,18 +163,21 @@ func (g *streamsGroups) deleteGroups(ids []string) error {
 	if err != nil {
 		return err
 	}
+	doomed := map[string][]string{}
+	gone := g.deleteEach("streams", ids, func(id string) (err error) {
+		doomed[id], err = g.checkDeletion(id, states[id])
+		return err
+	})
 	var cleaned, failures []string
-	g.deleteEach("streams", ids, func(id string) error {
-		topics, err := g.deleteGroup(id, states[id])
-		if err != nil || len(topics) == 0 {
-			return err
+	for _, id := range gone {
+		if len(doomed[id]) == 0 {
+			continue
 		}
-		if err := g.admin.DeleteTopics(topics); err != nil {
+		if err := g.admin.DeleteTopics(doomed[id]); err != nil {
 			failures = append(failures, fmt.Sprintf("* Internal topics of the streams group '%s' could not be deleted due to: %s", id, client.JavaLine(err)))
 		}
 		cleaned = append(cleaned, id)
-		return nil
-	})
+	}
 	if failures != nil {
 		g.Env.Printf("Deletion of some associated internal topics failed:\n%s\n", strings.Join(failures, "\n"))
 	} else if cleaned != nil {
@@ -182,8 +186,8 @@ func (g *streamsGroups) deleteGroups(ids []string) error {
 	return nil
 }
 
-// deleteGroup deletes an empty streams group, and returns the topics to delete with it.
-func (g *streamsGroups) deleteGroup(id, state string) (topics []string, err error) {
+// checkDeletion accepts an empty streams group, and returns the topics to delete with it.
+func (g *streamsGroups) checkDeletion(id, state string) (topics []string, err error) {
 	switch {
 	case state == "": // DeleteGroups would delete a group of any type
 		return nil, client.IllegalArgument("Group '" + id + "' does not exist or is not a streams group.")
@@ -196,5 +200,5 @@ func (g *streamsGroups) deleteGroup(id, state string) (topics []string, err erro
 		}
 		topics = g.internalTopics(d)
 	}
-	return topics, g.admin.DeleteGroup(id)
+	return topics, nil
 }

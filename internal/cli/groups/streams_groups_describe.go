@@ -3,7 +3,6 @@ package groups
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,38 +11,39 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kerr"
 )
 
-// streamsDescription is a streams group and its coordinator. Topology isn't nil.
+// streamsDescription is a streams group. Topology isn't nil.
 type streamsDescription struct {
 	kmsg.StreamsGroupDescribeResponseGroup
-	node client.Coordinator
+}
+
+func (g *streamsGroups) answerAbout(id string) client.Answer[*streamsDescription] {
+	return g.described.get(slices.Values(g.groups), id)[id]
 }
 
 func (g *streamsGroups) describeGroup(id string) (*streamsDescription, error) {
-	return describeStreamsGroup(g.admin, id, g.Has(g.topology))
+	answer := g.answerAbout(id)
+	return answer.Value, answer.Err
 }
 
-func describeStreamsGroup(admin *client.Admin, id string, withTopology bool) (*streamsDescription, error) {
-	req := kmsg.NewPtrStreamsGroupDescribeRequest()
-	req.Groups, req.IncludeTopologyDescription = []string{id}, withTopology
-	first := func(r kmsg.Response) kmsg.StreamsGroupDescribeResponseGroup {
-		if groups := r.(*kmsg.StreamsGroupDescribeResponse).Groups; len(groups) > 0 {
-			return groups[0]
-		}
-		return kmsg.StreamsGroupDescribeResponseGroup{ErrorCode: kerr.UnknownServerError.Code}
-	}
-	r, node, err := admin.GroupCoordinator("describeStreamsGroups", id, req, func(r kmsg.Response) int16 { return first(r).ErrorCode })
-	if err != nil {
-		return nil, err
-	}
-	d := &streamsDescription{first(r), node}
-	if err := client.CodeError(d.ErrorCode, d.ErrorMessage); err != nil {
-		return nil, err
-	}
-	d.Topology = cmp.Or(d.Topology, new(kmsg.StreamsGroupDescribeResponseGroupTopology))
-	return d, nil
+func describeStreamsGroups(admin *client.Admin, withTopology bool, ids ...string) map[string]client.Answer[*streamsDescription] {
+	return client.CoordinatorCall[*streamsDescription]{
+		Name: "describeStreamsGroups",
+		Request: func(ids []string) kmsg.Request {
+			return &kmsg.StreamsGroupDescribeRequest{Groups: ids, IncludeTopologyDescription: withTopology}
+		},
+		Read: func(_ []string, resp kmsg.Response, answer func(string, *streamsDescription, error)) {
+			for _, d := range resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
+				if err := client.CodeError(d.ErrorCode, d.ErrorMessage); err != nil {
+					answer(d.Group, nil, err)
+					continue
+				}
+				d.Topology = cmp.Or(d.Topology, new(kmsg.StreamsGroupDescribeResponseGroupTopology))
+				answer(d.Group, &streamsDescription{d}, nil)
+			}
+		},
+	}.Ask(admin, ids...)
 }
 
 // isSource reports whether a topic is an input from outside the application.
@@ -54,6 +54,11 @@ func (d *streamsDescription) isSource(topic string) bool {
 }
 
 func (g *streamsGroups) describeGroups(ids []string) (result error) {
+	for _, id := range ids {
+		if d, err := g.describeGroup(id); err == nil {
+			g.expect(slices.Values(d.activePartitions()))
+		}
+	}
 	for _, id := range ids {
 		d, err := g.describeGroup(id)
 		switch {
@@ -79,7 +84,8 @@ func (g *streamsGroups) printState(d *streamsDescription) {
 	if d.State == "Empty" {
 		g.fail("Streams group '" + d.Group + "' has no active members.")
 	}
-	node, name := fmt.Sprintf("%s:%d (%d)", d.node.Host, d.node.Port, d.node.ID), *cmp.Or(d.AssignorName, new(""))
+	at := g.answerAbout(d.Group).Node
+	node, name := fmt.Sprintf("%s:%d (%d)", at.Host, at.Port, at.ID), *cmp.Or(d.AssignorName, new(""))
 	line := func(group, coordinator, assignor, state, epoch, targetEpoch, members any) {
 		g.Env.Printf("%-*v %-*v %-*v %-25v ", max(15, tool.Columns(d.Group)), group, max(25, tool.Columns(node)), coordinator, max(15, tool.Columns(name)), assignor, state)
 		if g.Has(g.verbose) {
@@ -135,16 +141,15 @@ func tasksText(prefix string, a kmsg.StreamsAssignment) string {
 	return b.String()
 }
 
-// activePartitions returns the partitions that the active tasks read. A topic can have fewer
-// partitions than there are tasks.
-func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []kafka.TopicPartition, err error) {
+// activePartitions returns the partitions that the active tasks read. Some may not exist, because
+// a topic can have fewer partitions than there are tasks.
+func (d *streamsDescription) activePartitions() (keys []kafka.TopicPartition) {
 	active := map[string][]int32{}
 	for _, m := range d.Members {
 		for _, t := range m.Assignment.ActiveTasks {
 			active[t.SubtopologyID] = append(active[t.SubtopologyID], t.Partitions...)
 		}
 	}
-	topics := map[string]bool{}
 	for _, s := range d.Topology.Subtopologies {
 		names := slices.Clone(s.SourceTopics)
 		for _, t := range s.RepartitionSourceTopics {
@@ -152,19 +157,22 @@ func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []kafka.To
 		}
 		for _, name := range names {
 			for _, p := range active[s.SubtopologyID] {
-				keys, topics[name] = append(keys, kafka.TopicPartition{Topic: name, Partition: p}), true
+				keys = append(keys, kafka.TopicPartition{Topic: name, Partition: p})
 			}
 		}
 	}
-	existing, err := g.admin.TopicPartitions(slices.Sorted(maps.Keys(topics)))
 	client.SortPartitions(keys)
-	return slices.DeleteFunc(keys, func(k kafka.TopicPartition) bool { return int(k.Partition) >= len(existing[k.Topic]) }), err
+	return keys
 }
 
 func (g *streamsGroups) printOffsets(d *streamsDescription) error {
-	keys, err := g.activePartitions(d)
-	if err != nil {
-		return client.ExecutionError(err)
+	var keys []kafka.TopicPartition
+	for _, k := range d.activePartitions() {
+		if _, exists, err := g.leader(k); err != nil {
+			return client.ExecutionError(err)
+		} else if exists {
+			keys = append(keys, k)
+		}
 	}
 	committed, err := g.current(d.Group)
 	if err != nil {

@@ -106,7 +106,8 @@ func (r *streamsReset) connect() (err error) {
 	if r.props, err = r.BootstrapProps(file, "bootstrap.servers", servers); err != nil {
 		return err
 	}
-	r.admin, err = r.Env.NewAdmin(r.props)
+	admin, err := r.Env.NewAdmin(r.props)
+	r.lookups = newLookups(admin)
 	return err
 }
 
@@ -164,7 +165,8 @@ func (r *streamsReset) removeMembers() error {
 	const retries = 3 // Kafka's number
 	for try := 0; ; try++ {
 		remove := r.admin.RemoveGroupMembers
-		d, err := r.admin.DescribeConsumerGroup(r.id)
+		described := r.admin.DescribeConsumerGroups(r.id)[r.id]
+		d, err := described.Value, described.Err
 		if client.JavaCode(err) == kerr.GroupIDNotFound.Code {
 			remove = r.removeStreamsMembers
 			d, err = r.streamsMembers()
@@ -195,7 +197,8 @@ func (r *streamsReset) removeMembers() error {
 // another type, or if the cluster doesn't have that protocol.
 func (r *streamsReset) streamsMembers() (*client.GroupDescription, error) {
 	out := &client.GroupDescription{ID: r.id}
-	d, err := describeStreamsGroup(r.admin, r.id, false)
+	described := describeStreamsGroups(r.admin, false, r.id)[r.id]
+	d, err := described.Value, described.Err
 	if client.JavaCode(err) == kerr.GroupIDNotFound.Code || client.IsException(err, client.UnsupportedVersionException) {
 		return out, nil
 	} else if err != nil {

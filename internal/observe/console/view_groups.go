@@ -300,11 +300,12 @@ func members(l *layout, g *groupRow) (rows []memberRow, err error) {
 		}
 		return rows, codeError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 	}
-	describe := k.Admin.DescribeConsumerGroup
+	describe := k.Admin.DescribeConsumerGroups
 	if g.Type == "classic" { // the broker would count the other question as an error of the console
-		describe = k.Admin.DescribeClassicGroup
+		describe = k.Admin.DescribeClassicGroups
 	}
-	d, err := describe(g.ID)
+	described := describe(g.ID)[g.ID]
+	d, err := described.Value, described.Err
 	if err != nil {
 		return rows, err
 	}
