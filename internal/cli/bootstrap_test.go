@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +16,8 @@ import (
 // Kafka's does if there is no broker at the default address.
 func TestNoBootstrap(t *testing.T) {
 	n := 0
-	for tool := range readers {
+	for tool := range strings.FieldsSeq("topics configs client-metrics consumer-groups share-groups streams-groups acls groups " +
+		"reassign-partitions get-offsets log-dirs metadata-quorum features transactions cluster") {
 		var cases []struct {
 			Name   string
 			Argv   []string
@@ -41,43 +43,51 @@ func TestNoBootstrap(t *testing.T) {
 	}
 }
 
-// TestAddBootstrap verifies which commands use the broker at the default address if
+// TestLocalBroker verifies which commands use the broker at the default address if
 // --bootstrap-server is missing.
-func TestAddBootstrap(t *testing.T) {
+func TestLocalBroker(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr := l.Addr().String()
-	f := func(command, want string) {
+	f := func(command string, want bool) {
 		t.Helper()
 		var errs bytes.Buffer
-		args := strings.Fields(command)
-		got := strings.Join(addBootstrap(&tool.Env{Stderr: &errs}, args[0], args[1:], addr), " ")
-		if got != strings.ReplaceAll(want, "ADDR", addr) {
-			t.Errorf("%s: got %s, want %s", command, got, want)
-		}
-		if said := errs.String(); (said == "--bootstrap-server is missing; using "+addr+"\n") != strings.Contains(want, "ADDR") {
-			t.Errorf("%s: printed %q", command, said)
+		words := strings.Fields(command)
+		var got []string
+		onParse(t, lookup(words[0]), words[1:], func(e *tool.Env, line *tool.Line) {
+			e.Stderr = &errs
+			defaults{local: addr}.tryLocal(e, line)
+			got = line.Values(tool.Servers)
+		})
+		if slices.Contains(got, addr) != want || (errs.String() == "--bootstrap-server is missing; using "+addr+"\n") != want {
+			t.Errorf("%s: got %q, and printed %q", command, got, errs.String())
 		}
 	}
-	f("topics --describe --topic order-events", "--bootstrap-server ADDR --describe --topic order-events")
-	f("topics -list", "--bootstrap-server ADDR -list")
-	f("topics --create --topic describe", "--create --topic describe")
-	f("topics --delete --topic x --list", "--delete --topic x --list")
-	f("topics --describe --bootstrap-server=h:1", "--describe --bootstrap-server=h:1")
-	f("topics --describe --help", "--describe --help")
-	f("configs --describe --entity-type topics --alter", "--describe --entity-type topics --alter")
-	f("cluster cluster-id", "cluster-id --bootstrap-server ADDR")
-	f("cluster cluster-id -b h:1", "cluster-id -b h:1")
-	f("cluster unregister --id 1", "unregister --id 1")
-	f("metadata-quorum describe --status", "--bootstrap-server ADDR describe --status")
-	f("metadata-quorum remove-controller -i 1", "remove-controller -i 1")
-	f("console-producer --topic list", "--topic list")
-	f("isr-changes", "--bootstrap-server ADDR")
-	f("isr-changes --topic t", "--bootstrap-server ADDR --topic t")
-	f("isr-changes --broker-list h:1", "--broker-list h:1")
-	f("log-dirs --describe --broker-list 1", "--bootstrap-server ADDR --describe --broker-list 1")
+	f("topics --describe --topic order-events", true)
+	f("topics -list", true)
+	f("topics --create --topic describe", false)
+	f("topics --create --topic --list", false)
+	f("topics --delete --topic x --list", false)
+	f("topics --describe --bootstrap-server=h:1", false)
+	f("topics --describe --help", false)
+	f("configs --describe --entity-type topics --alter", false)
+	f("consumer-groups --reset-offsets --group --list", false)
+	f("cluster cluster-id", true)
+	f("cluster cluster-id -b h:1", false)
+	f("cluster unregister --id 1", false)
+	f("metadata-quorum describe --status", true)
+	f("metadata-quorum --bootstrap-c h:1 describe --status", false)
+	f("metadata-quorum remove-controller -i 1 -d describe", false)
+	f("transactions describe --transactional-id abort", true)
+	f("transactions forceTerminateTransaction --transactionalId list", false)
+	f("features disable --feature describe", false)
+	f("console-producer --topic list", false)
+	f("isr-changes", true)
+	f("isr-changes --topic t", true)
+	f("isr-changes --broker-list h:1", false)
+	f("log-dirs --describe --broker-list 1", true)
 	l.Close()
-	f("topics --list", "--list")
+	f("topics --list", false)
 }

@@ -25,12 +25,8 @@ type Tool struct {
 	Own     bool                // our own tool, not Kafka's: it has no kafka- name
 	Script  string              // Kafka's name for it, if that is not kafka-NAME
 
-	Commands      []Command // the sub-commands, unless a tool.ArgParser knows them
-	ScriptOptions []string  // the options that Kafka's script takes before the tool's own
+	ScriptOptions []string // the options that Kafka's script takes before the tool's own
 }
-
-// Command is a sub-command of a tool.
-type Command struct{ Name, Summary string }
 
 // program returns the name of the tool's script without .sh, or for our own tools their name.
 func (t *Tool) program() string {
@@ -86,16 +82,9 @@ func Main(argv []string) int {
 	e := &tool.Env{
 		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, stream{os.Stderr, signals}},
 		Context: signals.ctx, Stoppable: signals.stoppable, OnService: signals.service, WatchOutput: watchOutput,
+		Native: isNative(t, argv),
 	}
-	if d := defaultsFor(t, argv); d.servers == "" {
-		e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
-	} else if err := d.apply(e, t); err != nil {
-		e.Errorf("highwater %s: %v", t.Name, err)
-		if t.Own {
-			return 2 // 1 would be an answer, such as "not safe"
-		}
-		return 1
-	}
+	e.Defaults = defaultsFor(e.Native).apply
 	status := e.Run(t.Run)
 	if status == 0 && signals.hungUp() {
 		// Nobody has asked for this stop. After 0, systemd would leave the service down.
@@ -141,6 +130,11 @@ func find(argv []string) (*Tool, []string) {
 	}
 	fmt.Fprintf(os.Stderr, "highwater: %s\n", unknownTool(argv[1]))
 	return nil, nil
+}
+
+// isNative reports whether a tool is called as highwater NAME, and not by a name of Kafka's.
+func isNative(t *Tool, argv []string) bool {
+	return len(argv) > 1 && argv[1] == t.Name && byProgram(argv[0]) == nil
 }
 
 // byProgram returns the tool that runs if the binary is called by this path, or nil.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"embed"
 	"strings"
 
@@ -23,7 +24,7 @@ func runCompletion(e *tool.Env) int {
 	if len(e.Args) > 2 && e.Args[0] == "--words" {
 		words := e.Args[1:]
 		prefix := words[len(words)-1]
-		for _, c := range candidates(words[:len(words)-1], strings.HasPrefix(prefix, "-")) {
+		for _, c := range candidates(e.Context, words[:len(words)-1], strings.HasPrefix(prefix, "-")) {
 			if strings.HasPrefix(c.word, prefix) {
 				e.Printf("%s\t%s\n", c.word, firstSentence(c.about))
 			}
@@ -34,7 +35,7 @@ func runCompletion(e *tool.Env) int {
 	p.Sub("bash", "Add to ~/.bashrc: source <(highwater completion bash)")
 	p.Sub("zsh", "Add to ~/.zshrc, after compinit: source <(highwater completion zsh)")
 	p.Sub("fish", "Add to ~/.config/fish/config.fish: highwater completion fish | source")
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}
@@ -58,7 +59,7 @@ type candidate struct{ word, about string }
 
 // candidates returns the words that may follow a program's name and some arguments. dash says
 // whether the next word begins with a dash.
-func candidates(words []string, dash bool) (out []candidate) {
+func candidates(ctx context.Context, words []string, dash bool) (out []candidate) {
 	t, args := byProgram(words[0]), words[1:]
 	if t == nil {
 		if len(args) > 0 && args[0] == "help" {
@@ -75,19 +76,15 @@ func candidates(words []string, dash bool) (out []candidate) {
 			return nil
 		}
 	}
-	u := t.usage()
-	for ; len(args) > 0; args = args[1:] {
-		if sub := command(u, args[0]); sub != nil {
-			u = *sub
-		} else if o := option(u, args[0]); o != nil && o.Arg != "" && !o.Optional {
-			args = args[1:]
-			if len(args) == 0 { // the next word is the option's argument
-				for _, c := range o.Choices {
-					out = append(out, candidate{word: c})
-				}
-				return out
-			}
+	line, u := read(t.usage(), args)
+	if o := line.Awaits; o != nil {
+		for _, c := range o.Choices {
+			out = append(out, candidate{word: c})
 		}
+		for _, name := range clusterNames(ctx, t, defaultsFor(isNative(t, words)), line) {
+			out = append(out, candidate{word: name})
+		}
+		return out
 	}
 	if !dash {
 		for _, c := range u.Commands {

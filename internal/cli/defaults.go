@@ -1,12 +1,12 @@
 package cli
 
-// A tool that is called as highwater NAME takes its servers and its client file from the
-// environment. They are added to its arguments, so the tool, and each command that it prints, sees
-// the same as if the user had typed them. The rules:
+// A tool's parser calls defaults.apply, and the tool then sees the same as if the user had typed
+// the defaults. A tool that is called as highwater NAME takes them from the environment. The rules:
 //
 //  1. A command that needs no cluster, or names its own, stays as it is.
 //  2. Otherwise it gets the default servers, and the default file unless it names a file.
 //  3. Unless it is known only to read, the cluster is named on standard error before it runs.
+//  4. Without default servers, a command that lists or describes may use a broker on this machine.
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -24,123 +25,39 @@ import (
 	"github.com/highwater/highwater/internal/client"
 )
 
-// connector says what the parser of a tool that connects to a cluster can't say about it. Its lists
-// contain options and sub-commands.
-type connector struct {
-	servers   string   // the option for the servers, if that is not --bootstrap-server
-	complete  bool     // it does its work without arguments; other tools then print their help
-	offline   []string // these need no cluster
-	wordNames bool     // a word that stands alone names the servers, or a node with its listeners
-	otherFile string   // this sub-command's --command-config is more than a client file
-	fileWins  bool     // the client file's bootstrap.servers overrides the option
-	optional  bool     // bootstrap.servers in the properties can replace the option
-
-	readOnly bool     // it only reads, unless it has one of changeOptions
-	reads    []string // the same for only these, in addition to the tool's entry in readers
-	mayJoin  bool     // it commits offsets if it has a group
-	advises  bool     // it names commands without their servers
-}
-
-// connectors returns the tools that take the defaults.
-func connectors() map[string]connector {
-	return map[string]connector{
-		"topics":                    {},
-		"console-producer":          {},
-		"console-consumer":          {readOnly: true, mayJoin: true},
-		"console-share-consumer":    {},
-		"get-offsets":               {readOnly: true, complete: true},
-		"delete-records":            {},
-		"groups":                    {readOnly: true},
-		"consumer-groups":           {reads: []string{"--reset-offsets"}, offline: []string{"--validate-regex"}},
-		"share-groups":              {},
-		"streams-groups":            {},
-		"streams-application-reset": {},
-		"transactions":              {reads: []string{"find-hanging"}},
-		"configs":                   {},
-		"features":                  {offline: []string{"version-mapping", "feature-dependencies"}},
-		"client-metrics":            {},
-		"acls":                      {},
-		"delegation-tokens":         {reads: []string{"--describe"}},
-		"reassign-partitions":       {reads: []string{"--generate"}},
-		"leader-election":           {},
-		"cluster":                   {},
-		"metadata-quorum":           {otherFile: "add-controller"},
-		"log-dirs":                  {readOnly: true},
-		"replica-verification":      {readOnly: true, complete: true, servers: "--broker-list"},
-		"broker-api-versions":       {readOnly: true, complete: true},
-		"metadata-shell":            {readOnly: true, complete: true, offline: []string{"--snapshot"}},
-
-		"producer-perf-test":           {optional: true},
-		"consumer-perf-test":           {},
-		"share-consumer-perf-test":     {},
-		"e2e-latency":                  {wordNames: true},
-		"verifiable-producer":          {fileWins: true},
-		"verifiable-consumer":          {},
-		"verifiable-share-consumer":    {},
-		"transactional-message-copier": {servers: "--broker-list"},
-
-		"safe":               {readOnly: true},
-		"roll":               {},
-		"drain":              {},
-		"balance":            {complete: true},
-		"undelete":           {reads: []string{"--list"}},
-		"backup":             {},
-		"standby":            {reads: []string{"status"}, advises: true},
-		"metadata-backup":    {},
-		"lag":                {readOnly: true, complete: true},
-		"doctor":             {readOnly: true, complete: true, advises: true},
-		"clients":            {readOnly: true, complete: true},
-		"isr-changes":        {readOnly: true, complete: true},
-		"bundle":             {readOnly: true, wordNames: true},
-		"revive-dir":         {},
-		"acknowledge-loss":   {},
-		"skip-lost":          {},
-		"commit-transaction": {},
-		"recover-records":    {readOnly: true},
-		"rewind-groups":      {complete: true},
-		"tiered":             {reads: []string{"diverged"}},
-	}
-}
-
-var (
-	// changeOptions make a change out of a command that would otherwise only read.
-	changeOptions = []string{"--create", "--alter", "--delete", "--delete-offsets", "--execute", "--cancel", "--verify", "--add", "--remove", "--write", "--release", "--purge"}
-	// fileOptions name a client file. In cluster, --config does so too.
-	fileOptions = []string{"--command-config", "--producer.config", "--consumer.config", "--consumer-config", "--admin.config", "--config-file"}
-	// propertyOptions set properties of the client.
-	propertyOptions = []string{"--producer-props", "--producer-property", "--consumer-property", "--command-property"}
-)
-
 // idLimit is how long a tool waits for the cluster's id. It is a guess: enough for TLS and a login
 // across an ocean, and little beside the 30 seconds or more that tools wait for a silent cluster.
 const idLimit = 2 * time.Second
 
 // defaults are the values of the two variables. An empty one is unset.
-type defaults struct{ servers, file string }
+type defaults struct {
+	servers, file string
+	local         string // the address for rule 4
+}
 
-// defaultsFor returns the defaults for a command line, which are none if it uses a name of Kafka's.
-func defaultsFor(t *Tool, argv []string) defaults {
-	if len(argv) < 2 || argv[1] != t.Name || byProgram(argv[0]) != nil {
-		return defaults{}
+func defaultsFor(native bool) defaults {
+	d := defaults{local: tool.LocalBroker}
+	if native {
+		d.servers, d.file = strings.TrimSpace(os.Getenv(tool.ServersVariable)), os.Getenv(tool.ConfigVariable)
 	}
-	return defaults{strings.TrimSpace(os.Getenv(tool.ServersVariable)), os.Getenv(tool.ConfigVariable)}
+	return d
 }
 
-// plan is a command line after the defaults were applied.
-type plan struct {
-	args     []string
-	note     string            // why the default servers are not used
-	announce bool              // it may change something through the default servers
-	props    []client.Property // with which the tool will connect; nil if they are unknown
-}
-
-// apply adds the defaults to e.Args, and names the cluster if the tool may change it.
-func (d defaults) apply(e *tool.Env, t *Tool) error {
-	p, err := d.plan(t, e.Args)
+// apply is tool.Env.Defaults.
+func (d defaults) apply(e *tool.Env, line *tool.Line) error {
+	if d.servers == "" {
+		d.tryLocal(e, line)
+		return nil
+	}
+	p, err := d.fill(e, line)
 	if err != nil {
-		return err
+		e.Failed(err.Error())
+		e.Errorf("highwater %s: %v", strings.TrimPrefix(e.Name, "kafka-"), err)
+		if e.Own {
+			return tool.Exit(2) // 1 would be an answer, such as "not safe"
+		}
+		return tool.Exit(1)
 	}
-	e.Args = p.args
 	if p.note != "" {
 		e.Errorf("%s", p.note)
 	}
@@ -154,50 +71,72 @@ func (d defaults) apply(e *tool.Env, t *Tool) error {
 	return nil
 }
 
-func (d defaults) plan(t *Tool, args []string) (plan, error) {
-	p := plan{args: args}
-	c, connects := connectors()[t.Name]
-	if !connects || (len(args) == 0 && !c.complete) {
-		return p, nil
+// serversOption returns the option for the servers if the command needs it and lacks it, or "".
+func serversOption(line *tool.Line) string {
+	options := line.Options(tool.Servers)
+	wantsHelp := line.IsEmpty() && !line.Has(tool.NeedsNoArgs)
+	namesOwn := line.Has(tool.Servers|tool.Elsewhere) || (line.Has(tool.WordNames) && len(line.Words) > 0)
+	if len(options) == 0 || wantsHelp || namesOwn {
+		return ""
 	}
-	line := scan(t.usage(), args)
-	servers := cmp.Or(c.servers, "--bootstrap-server")
-	at, takesServers := line.placeOf(servers)
-	needsNone := line.has("--help", "--version") || line.has(c.offline...)
-	namesOwn := line.has(servers, "--bootstrap-controller") || (c.wordNames && len(line.words) > 0)
-	if named := line.all(servers); c.advises && !needsNone && len(named) == 1 && named[0] != d.servers {
+	return options[0]
+}
+
+// tryLocal implements rule 4. If no broker listens, the tool refuses the line as Kafka's does.
+func (d defaults) tryLocal(e *tool.Env, line *tool.Line) {
+	servers := serversOption(line)
+	if servers == "" || !line.Has(tool.TriesLocalhost) || line.Has(tool.Changes) {
+		return
+	}
+	c, err := net.DialTimeout("tcp", d.local, time.Second)
+	if err != nil {
+		return
+	}
+	c.Close()
+	e.Errorf("%s is missing; using %s", servers, d.local)
+	line.Set(servers, d.local)
+}
+
+// filled describes a command line after the defaults were added.
+type filled struct {
+	note     string            // why the default servers are not used
+	announce bool              // it may change something through the default servers
+	props    []client.Property // with which it connects to them; nil if it doesn't, or if unknown
+}
+
+func (d defaults) fill(e *tool.Env, line *tool.Line) (p filled, err error) {
+	if named := line.Values(tool.Servers); line.Has(tool.Advises) && !line.Has(tool.Elsewhere) && len(named) == 1 && named[0] != d.servers {
 		p.note = fmt.Sprintf("These are not the servers of %s. An advised command for this cluster needs the same connection options.", tool.ServersVariable)
 	}
-	if !takesServers || needsNone || namesOwn {
+	servers := serversOption(line)
+	if servers == "" {
 		return p, nil
 	}
 
-	files := line.all(fileOptions...)
-	if t.Name == "cluster" {
-		files = append(files, line.all("--config")...)
-	}
-	props, known := namedProperties(files, line.all(propertyOptions...))
-	if key := serversKey(props); key != "" || (c.optional && !known) {
-		if !c.optional {
+	props, known := namedProperties(line.Values(tool.ClientFile), line.Values(tool.ClientProperties))
+	if key := serversKey(props); key != "" || (line.Has(tool.ServersInFile) && !known) {
+		if !line.Has(tool.ServersInFile) {
 			p.note = fmt.Sprintf("%s is not used, because the client's properties set %s. Give %s.", tool.ServersVariable, key, servers)
 		}
 		return p, nil
 	}
 
-	added := []string{servers, d.servers}
-	if _, takesFile := line.placeOf("--command-config"); takesFile && d.file != "" && files == nil && !line.has(c.otherFile) {
-		inFile, read, err := d.readFile(c)
+	const fileOption = "--command-config"
+	if d.file != "" && slices.Contains(line.Options(tool.ClientFile), fileOption) && !line.Has(tool.ClientFile|tool.OwnFile) {
+		e.DefaultFile = d.file
+		inFile, read, err := d.readFile(e, line)
 		if err != nil {
 			return p, fmt.Errorf("%s: %w", tool.ConfigVariable, err)
 		}
 		props, known = merged(inFile, props), read
-		added = append(added, "--command-config="+d.file)
+		line.Set(fileOption, d.file)
 	}
-	p.args = slices.Concat(args[:at], added, args[at:])
-	p.announce = !c.onlyReads(t, line, props, known)
+	line.Set(servers, d.servers)
+	mayCommit := !known || line.Has(tool.Group) || client.HasProperty(props, "group.id") || client.HasProperty(props, "enable.auto.commit")
+	p.announce = !line.OnlyReads() || (line.Has(tool.MayJoin) && mayCommit)
 	if known {
 		p.props = client.SetProperty(props, "bootstrap.servers", d.servers)
-		if t.Own { // our tools act on a standby itself
+		if e.Own { // our tools act on a standby itself
 			p.props = client.Local(p.props)
 		}
 	}
@@ -205,18 +144,18 @@ func (d defaults) plan(t *Tool, args []string) (plan, error) {
 }
 
 // readFile reads the default file. It refuses one that would lead the tool to other servers.
-func (d defaults) readFile(c connector) (props []client.Property, read bool, err error) {
+func (d defaults) readFile(e *tool.Env, line *tool.Line) (props []client.Property, read bool, err error) {
 	if isStream(d.file) {
 		return nil, false, nil
 	}
 	if _, err := os.ReadFile(d.file); err != nil { // ReadProperties would give only Java's class
 		return nil, false, fmt.Errorf("read %s: %w", d.file, cmp.Or(errors.Unwrap(err), err))
 	}
-	if props, err = tool.ReadProperties(d.file); err != nil {
+	if props, err = e.ReadProperties(d.file); err != nil {
 		return nil, false, fmt.Errorf("read %s: %w", d.file, err)
 	}
 	for _, p := range props {
-		otherServers := p.Key == "bootstrap.servers" && c.fileWins && p.Value != d.servers
+		otherServers := p.Key == "bootstrap.servers" && line.Has(tool.FileWins) && p.Value != d.servers
 		if otherServers || p.Key == "bootstrap.controllers" {
 			return nil, false, fmt.Errorf("%s sets %s, which would override %s; remove that key", d.file, p.Key, tool.ServersVariable)
 		}
@@ -264,18 +203,6 @@ func serversKey(props []client.Property) string {
 		}
 	}
 	return ""
-}
-
-// onlyReads reports whether a command is known to change nothing.
-func (c connector) onlyReads(t *Tool, line commandLine, props []client.Property, known bool) bool {
-	if line.has("--dry-run") {
-		return true
-	}
-	mayCommit := !known || line.has("--group") || client.HasProperty(props, "group.id") || client.HasProperty(props, "enable.auto.commit")
-	if line.has(changeOptions...) || (c.mayJoin && mayCommit) {
-		return false
-	}
-	return c.readOnly || line.has(c.reads...) || line.has(readers[t.Name]...)
 }
 
 // clusterID returns the id of the cluster that a client with these properties reaches, or "".

@@ -18,9 +18,9 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// commandsWithDefaults has a line for each tool and sub-command that has an option for servers. "@"
-// marks where the servers and the file are added, and "%" where only the servers are. After "!",
-// the cluster is named.
+// commandsWithDefaults has a line for each tool and sub-command that has an option for servers. With
+// "@" it gets the servers and the file, and with "%" only the servers. After "!", the cluster is
+// named.
 const commandsWithDefaults = `
 topics
 topics --help
@@ -88,7 +88,7 @@ safe --json drain @ 1
 safe reassign @ f
 safe remove-controller @ 1
 safe min-isr @ 2
-! roll @ --restart --dry-run
+! roll @ --restart=--dry-run
 ! drain @ -- 1
 drain @ 1 --dry-run
 ! balance @
@@ -160,7 +160,6 @@ e2e-latency b:1 t 1 all 1
 ! verifiable-share-consumer @ --topic t
 ! transactional-message-copier % --input-topic t
 migrate status server.properties
-run-class kafka.admin.TopicCommand --list
 `
 
 // TestDefaultsOfAllTools fails for a tool or sub-command that the list above lacks.
@@ -174,34 +173,33 @@ func TestDefaultsOfAllTools(t *testing.T) {
 		rest, announces := strings.CutPrefix(line, "! ")
 		words := strings.Fields(rest)
 		subject := lookup(words[0])
-		servers := "--bootstrap-server"
-		if option(subject.usage(), servers) == nil && option(subject.usage(), "--broker-list") != nil {
-			servers = "--broker-list"
-		}
-		var args, want []string
+		var args []string
 		for _, word := range words[1:] {
-			switch word {
-			case "@":
-				want = append(want, servers, d.servers, "--command-config="+d.file)
-			case "%":
-				want = append(want, servers, d.servers)
-			default:
-				args, want = append(args, files.Replace(word)), append(want, files.Replace(word))
+			if word != "@" && word != "%" {
+				args = append(args, files.Replace(word))
 				covered[subject.Name+" "+word] = true
 			}
 		}
-		covered[subject.Name] = covered[subject.Name] || len(want) > len(args)
-		if p, err := d.plan(subject, args); err != nil || !slices.Equal(p.args, want) || p.announce != announces {
-			t.Errorf("%s: got %q, names the cluster: %v, %v", strings.TrimSpace(line), p.args, p.announce, err)
+		wantFile := slices.Contains(words, "@")
+		wantServers := wantFile || slices.Contains(words, "%")
+		covered[subject.Name] = covered[subject.Name] || wantServers
+		var p filled
+		var servers, file bool
+		onParse(t, subject, args, func(e *tool.Env, l *tool.Line) {
+			var err error
+			if p, err = d.fill(e, l); err != nil {
+				t.Error(err)
+			}
+			servers, file = slices.Contains(l.Values(tool.Servers), d.servers), slices.Contains(l.Values(tool.ClientFile), d.file)
+		})
+		if servers != wantServers || file != wantFile || p.announce != announces {
+			t.Errorf("%s: gets the servers: %v, the file: %v, names the cluster: %v", strings.TrimSpace(line), servers, file, p.announce)
 		}
-	}
-	connects := func(u tool.Usage) bool {
-		return option(u, "--bootstrap-server") != nil || option(u, "--broker-list") != nil
 	}
 	for _, subject := range tools() {
 		u := subject.usage()
-		if want := connects(u) || slices.ContainsFunc(u.Commands, connects); covered[subject.Name] != want {
-			t.Errorf("%s has an option for servers: %v; add it to connectors, and to this test", subject.Name, want)
+		if want := connects(u); covered[subject.Name] != want {
+			t.Errorf("%s has an option for servers: %v; add it to this test", subject.Name, want)
 		}
 		for _, c := range u.Commands {
 			if covered[subject.Name] && !covered[subject.Name+" "+c.Name] {
@@ -209,6 +207,26 @@ func TestDefaultsOfAllTools(t *testing.T) {
 			}
 		}
 	}
+}
+
+// onParse runs a tool until it has parsed its arguments, and calls look instead of the defaults.
+func onParse(t *testing.T, subject *Tool, args []string, look func(*tool.Env, *tool.Line)) {
+	t.Helper()
+	tooltest.Call(t, func(e *tool.Env) int {
+		e.Own, e.Defaults = subject.Own, func(e *tool.Env, l *tool.Line) error {
+			look(e, l)
+			return tool.Exit(0)
+		}
+		return subject.Run(e)
+	}, args...)
+}
+
+// option returns the option with a name, or nil.
+func option(u tool.Usage, name string) *tool.UsageOption {
+	if i := slices.IndexFunc(u.Options, func(o tool.UsageOption) bool { return slices.Contains(o.Names, name) }); i >= 0 {
+		return &u.Options[i]
+	}
+	return nil
 }
 
 const mainVariable = "HIGHWATER_TEST_ARGV"
@@ -372,9 +390,9 @@ func TestClusterIDOfBadServers(t *testing.T) {
 	f := func(servers, want string) {
 		t.Helper()
 		var errs strings.Builder
-		e := &tool.Env{Args: []string{"--delete"}, Stderr: &errs, Context: t.Context()}
+		e := &tool.Env{Stderr: &errs, Context: t.Context()}
 		start := time.Now()
-		if err := (defaults{servers: servers}).apply(e, lookup("topics")); err != nil || errs.String() != using(want, servers) {
+		if err := (defaults{servers: servers}).apply(e, lookup("topics").usage().Read([]string{"--delete"})); err != nil || errs.String() != using(want, servers) {
 			t.Errorf("%s: %q, %v", servers, errs.String(), err)
 		}
 		if took := time.Since(start); took > min(4*idLimit, wait.Patience) {

@@ -115,7 +115,6 @@ backup restore @main --store file://{DIR}/store --yes --topic orders --as copy -
 backup expire --store file://{DIR}/store --keep 0s --keep-hourly 0s --keep-daily 0s --skip-check => Would remove 1 point
 backup upgrade --store file://{DIR}/store --yes => Nothing was changed (--dry-run)
 
-standby status @standby => standby
 standby follow @spare --yes --force --source {PRIMARY} --address {SPARE} --poll-offsets => It is not possible
 standby follow @spare --yes --force --source {MIRROR} => Nothing was changed (--dry-run)
 standby switch @standby --yes --force => Nothing was changed (--dry-run)

@@ -38,8 +38,9 @@ func runHelp(e *tool.Env) int {
 	if len(e.Args) > 1 && command(t.usage(), e.Args[1]) != nil {
 		inner.Args = []string{e.Args[1], "--help"}
 	}
+	inner.Defaults = nil
 	inner.Stderr = e.Stdout // help that was asked for is no error
-	t.Run(&inner)
+	inner.Run(t.Run)
 	return 0
 }
 
@@ -54,10 +55,9 @@ func asksForHelp(args []string) bool {
 
 // helpTopic returns the arguments of highwater help for a command line of this tool.
 func (t *Tool) helpTopic(args []string) []string {
-	for _, word := range args {
-		if slices.ContainsFunc(t.Commands, func(c Command) bool { return c.Name == word }) {
-			return []string{t.Name, word}
-		}
+	u := t.usage()
+	if c := command(u, u.Read(args).Command); c != nil {
+		return []string{t.Name, c.Name}
 	}
 	return []string{t.Name}
 }
@@ -69,7 +69,7 @@ func listTools(e *tool.Env) {
 		e.Printf("\n%s:\n", k.title)
 		for _, t := range k.tools {
 			e.Printf(row, t.Name+map[bool]string{true: " *"}[t.Own], t.Summary)
-			for _, c := range t.Commands {
+			for _, c := range t.commands() {
 				e.Printf(row, "  "+t.Name+" "+c.Name, "  "+c.Summary)
 			}
 		}
@@ -108,15 +108,42 @@ func (t *Tool) usage() tool.Usage {
 	for _, name := range t.ScriptOptions {
 		u.Options = append(u.Options, tool.UsageOption{Names: []string{name}})
 	}
-	for _, c := range t.Commands {
+	for i, c := range u.Commands {
+		if c.Summary == "" {
+			continue // an ArgParser has described it already
+		}
 		sub := t.askHelp([]string{c.Name, "--help"})
-		sub.Name = c.Name
+		sub.Name, sub.Summary = c.Name, c.Summary
 		if sub.About == u.About {
 			sub.About = ""
 		}
-		u.Commands = append(u.Commands, sub)
+		u.Commands[i] = sub
 	}
 	return u
+}
+
+// commands returns the sub-commands that highwater help lists.
+func (t *Tool) commands() []tool.Usage {
+	return slices.DeleteFunc(t.usage().Commands, func(c tool.Usage) bool { return c.Summary == "" })
+}
+
+// read parses an unfinished command line of a tool. It also returns the usage of the sub-command
+// that the line names, or else u.
+func read(u tool.Usage, args []string) (*tool.Line, tool.Usage) {
+	line := u.Read(args)
+	c := command(u, line.Command)
+	switch {
+	case c == nil:
+		return line, u
+	case c.Summary == "":
+		return line, *c
+	}
+	return c.Read(args), *c
+}
+
+// connects reports whether a tool or one of its sub-commands has an option for servers.
+func connects(u tool.Usage) bool {
+	return slices.ContainsFunc(u.Options, func(o tool.UsageOption) bool { return o.Marks&tool.Servers != 0 }) || slices.ContainsFunc(u.Commands, connects)
 }
 
 func (t *Tool) askHelp(args []string) tool.Usage {
@@ -134,14 +161,6 @@ func (t *Tool) askHelp(args []string) tool.Usage {
 func command(u tool.Usage, name string) *tool.Usage {
 	if i := slices.IndexFunc(u.Commands, func(c tool.Usage) bool { return c.Name == name }); i >= 0 {
 		return &u.Commands[i]
-	}
-	return nil
-}
-
-// option returns the option with a name, or nil.
-func option(u tool.Usage, name string) *tool.UsageOption {
-	if i := slices.IndexFunc(u.Options, func(o tool.UsageOption) bool { return slices.Contains(o.Names, name) }); i >= 0 {
-		return &u.Options[i]
 	}
 	return nil
 }

@@ -60,8 +60,8 @@ func TestOwnHelp(t *testing.T) {
 	}
 	for _, tl := range slices.DeleteFunc(tools(), func(tl Tool) bool { return !tl.Own }) {
 		parent := f(tl.Name)
-		for _, c := range tl.Commands {
-			if f(tl.Name+" "+c.Name) == parent && len(tl.Commands) > 1 {
+		for _, c := range tl.commands() {
+			if f(tl.Name+" "+c.Name) == parent && len(tl.commands()) > 1 {
 				t.Errorf("%s %s has only its parent's help", tl.Name, c.Name)
 			}
 		}
@@ -75,7 +75,7 @@ func TestOwnHelp(t *testing.T) {
 func TestCommands(t *testing.T) {
 	for _, tl := range tools() {
 		var listed, shown []string
-		for _, c := range tl.Commands {
+		for _, c := range tl.commands() {
 			listed = append(listed, c.Name)
 		}
 		example := regexp.MustCompile(`(?m)^(?:usage:| ) highwater ` + tl.Name + ` ([a-z][a-z-]*) `)

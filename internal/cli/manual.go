@@ -73,7 +73,7 @@ func runManual(e *tool.Env) int {
 		return 0
 	}
 	p := &tool.ArgParser{Prog: "highwater manual"}
-	if _, err := p.Parse(e.Args, e.Stdout); err != nil {
+	if _, err := p.Parse(e, e.Args); err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}
 	e.Printf(manualHead, roff(tool.Version), kafka.Release)

@@ -113,12 +113,13 @@ options:
 		return 1
 	}
 	if daemon {
-		if _, connects := connectors()[command]; connects {
+		if connects(t.usage()) {
 			command = "kafka-" + command // Kafka's name keeps the defaults of the environment out
 		}
 		return serve.StartDaemon(e, name+".out", append([]string{command}, args...))
 	}
+	e.Native = false // scripts for Kafka call this
 	inner := *e
-	inner.Name, inner.Args = t.program(), addBootstrap(e, command, args, tool.LocalBroker)
+	inner.Name, inner.Args, inner.Defaults = t.program(), args, defaultsFor(false).apply
 	return t.Run(&inner)
 }

@@ -32,9 +32,7 @@ func tasks() []task {
 			{Name: "lab", Summary: "kill and freeze one of three nodes under load, and see what happens", Run: dev.RunLab, Own: true},
 		}},
 		{"Run a node", []Tool{
-			{Name: "config", Summary: "work with properties files (for a running cluster: configs)", Run: serve.RunConfig, Own: true, Commands: []Command{
-				{"check", "explain every key, and find mistakes"},
-			}},
+			{Name: "config", Summary: "work with properties files (for a running cluster: configs)", Run: serve.RunConfig, Own: true},
 			{Name: "storage", Summary: "format and describe log directories, generate random ids", Run: serve.RunStorage},
 			{Name: "server-start", Summary: "run a node", Run: serve.RunServerStart, ScriptOptions: []string{"-daemon"}},
 			{Name: "server-stop", Summary: "stop the nodes running on this machine", Run: serve.RunServerStop},
@@ -63,33 +61,13 @@ func tasks() []task {
 			{Name: "delegation-tokens", Summary: "create, renew, expire and describe delegation tokens", Run: admin.RunDelegationTokens},
 		}},
 		{"Maintain a cluster", []Tool{
-			{Name: "safe", Summary: "ask whether a step is safe, such as stopping a node", Run: maintain.RunSafe, Own: true, Commands: []Command{
-				{"stop", "is it safe to stop nodes?"},
-				{"drain", "is it safe to move all replicas away from brokers?"},
-				{"reassign", "is it safe to execute a reassignment?"},
-				{"remove-controller", "is it safe to remove a voter?"},
-				{"min-isr", "is it safe to change min.insync.replicas?"},
-			}},
+			{Name: "safe", Summary: "ask whether a step is safe, such as stopping a node", Run: maintain.RunSafe, Own: true},
 			{Name: "roll", Summary: "restart one node after another", Run: maintain.RunRoll, Own: true},
 			{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
 			{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},
 			{Name: "undelete", Summary: "bring a deleted topic back", Run: maintain.RunUndelete, Own: true},
-			{Name: "backup", Summary: "back up a cluster, and restore it to a point in time (preview)", Run: backups.Run, Own: true, Commands: []Command{
-				{"run", "copy a cluster to a store, and complete points"},
-				{"list", "show the points, and what they lack"},
-				{"verify", "read a point through"},
-				{"restore", "restore a cluster, or one topic"},
-				{"expire", "remove old points"},
-				{"upgrade", "give a store the newest format"},
-			}},
-			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true, Commands: []Command{
-				{"follow", "make an empty cluster the standby"},
-				{"status", "show the role and the lag"},
-				{"switch", "swap the roles of two running clusters"},
-				{"promote", "go on without a lost primary"},
-				{"rejoin", "make the old primary the standby"},
-				{"detach", "make two ordinary clusters again"},
-			}},
+			{Name: "backup", Summary: "back up a cluster, and restore it to a point in time (preview)", Run: backups.Run, Own: true},
+			{Name: "standby", Summary: "keep a second cluster that clients follow (preview)", Run: maintain.RunStandby, Own: true},
 			{Name: "reassign-partitions", Summary: "move partitions between brokers and log directories", Run: admin.RunReassignPartitions},
 			{Name: "leader-election", Summary: "elect preferred leaders, or any live replica", Run: admin.RunLeaderElection},
 			{Name: "cluster", Summary: "print a cluster's id, nodes and APIs; unregister nodes", Run: admin.RunCluster},
@@ -117,27 +95,14 @@ func tasks() []task {
 			{Name: "commit-transaction", Summary: "commit a transaction that has lost its end marker", Run: maintain.RunCommitTransaction, Own: true},
 			{Name: "recover-records", Summary: "get lost records back from .diverged and .aside files", Run: maintain.RunRecoverRecords, Own: true},
 			{Name: "rewind-groups", Summary: "take groups back to their last commits before a loss", Run: maintain.RunRewindGroups, Own: true},
-			{Name: "tiered", Summary: "recover tiered topics from their bucket (preview)", Run: maintain.RunTiered, Own: true, Commands: []Command{
-				{"rebuild", "write the catalogue's lost entries again"},
-				{"resume", "let a partition without logs go on after its uploads"},
-				{"diverged", "save the uploaded records that an election has lost"},
-				{"adopt", "restore a lost cluster's topic from the bucket alone"},
-			}},
+			{Name: "tiered", Summary: "recover tiered topics from their bucket (preview)", Run: maintain.RunTiered, Own: true},
 			{Name: "metadata-rewind", Summary: "let a node go on without the end of its metadata log", Run: serve.RunMetadataRewind, Own: true},
 			{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
 		}},
 		{"Mirror and migrate", []Tool{
 			{Name: "mirror-maker", Script: "connect-mirror-maker", Summary: "run MirrorMaker 2, which copies topics and offsets between clusters", Run: runMirrorMaker},
-			{Name: "mirror", Summary: "watch MirrorMaker and fail over (to run it: mirror-maker)", Run: mirroring.RunMirror, Own: true, Commands: []Command{
-				{"status", "show the lag of topics and groups"},
-				{"switch", "move consumer groups to the other cluster"},
-			}},
-			{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft", Run: migrate.Run, Own: true, Commands: []Command{
-				{"check", "find what would block the migration"},
-				{"status", "show the current step and the next one"},
-				{"verify", "compare ZooKeeper with the metadata log"},
-				{"rollback", "take the next step back to ZooKeeper"},
-			}},
+			{Name: "mirror", Summary: "watch MirrorMaker and fail over (to run it: mirror-maker)", Run: mirroring.RunMirror, Own: true},
+			{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft", Run: migrate.Run, Own: true},
 		}},
 		{"Measure and test", []Tool{
 			{Name: "producer-perf-test", Summary: "measure a producer", Run: traffic.RunProducerPerf},
@@ -160,11 +125,7 @@ func tasks() []task {
 		{"Called by scripts, images and the Helm chart", []Tool{
 			{Name: "run-class", Summary: "run the tool that corresponds to a Kafka class", Run: runClass, ScriptOptions: []string{"-daemon", "-name", "-loggc"}},
 			{Name: "container", Summary: "run a node in a container, configured by KAFKA_… variables", Run: serve.RunContainer, Own: true},
-			{Name: "kubernetes", Summary: "do the work of the Helm chart inside its pods", Run: runKubernetes, Own: true, Commands: []Command{
-				{"prepare", "configure a pod's node"},
-				{"check", "refuse an upgrade that would lose data"},
-				{"finish", "complete growth, and restart outdated pods"},
-			}},
+			{Name: "kubernetes", Summary: "do the work of the Helm chart inside its pods", Run: runKubernetes, Own: true},
 		}},
 	}
 }

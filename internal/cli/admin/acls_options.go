@@ -25,9 +25,9 @@ func (o *aclOptions) define() {
 	o.server = o.Value("bootstrap-server", "server to connect to", "The brokers to connect to.")
 	o.controller = o.Value("bootstrap-controller", "controller to connect to", "The controllers to connect to.")
 	o.commandConfig = o.Optional("command-config", "file", "A file with properties for the AdminClient.")
-	o.add = o.Flag("add", "Add ACLs.")
-	o.remove = o.Flag("remove", "Remove ACLs. Without a principal, remove all ACLs of the resources.")
-	o.list = o.Flag("list", "List the ACLs of the given resources, or all ACLs.")
+	o.add = o.Flag("add", "Add ACLs.").Is(tool.Changes)
+	o.remove = o.Flag("remove", "Remove ACLs. Without a principal, remove all ACLs of the resources.").Is(tool.Changes)
+	o.list = o.Flag("list", "List the ACLs of the given resources, or all ACLs.").Is(tool.Lists)
 	o.force = o.Flag("force", "Don't ask before removing ACLs.")
 	o.topic = o.Value("topic", "topic", "A topic as the resource; '*' means all.")
 	o.group = o.Value("group", "group", "A group as the resource; '*' means all.")
@@ -50,8 +50,8 @@ func (o *aclOptions) define() {
 }
 
 func (o *aclOptions) check() error {
-	if err := o.Parse(); err != nil {
-		return o.Usage(err.Error())
+	if err := o.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := o.HelpOrVersion("This tool helps to manage acls on kafka."); err != nil {
 		return err

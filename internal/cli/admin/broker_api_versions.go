@@ -46,6 +46,7 @@ func knownAPIs() []clientAPI {
 
 func brokerAPIVersions(e *tool.Env) error {
 	a := tool.NewCommandLine(e)
+	a.Is(tool.Reads | tool.NeedsNoArgs)
 	bootstrap := a.Value("bootstrap-server", "server(s) to use for bootstrapping", "REQUIRED: The servers to connect to.")
 	config := a.Value("command-config", "command config property file", "Properties for the AdminClient.")
 	if err := a.ParseOrHelp("This tool helps to retrieve broker version information.", bootstrap); err != nil {

@@ -29,10 +29,10 @@ func RunClientMetrics(e *tool.Env) int {
 	t := &clientMetricsTool{CommandLine: tool.NewCommandLine(e)}
 	t.bootstrap = t.Value("bootstrap-server", "server to connect to", "REQUIRED: The server to connect to.")
 	t.config = t.Value("command-config", "command config property file", "Properties for the AdminClient.")
-	t.alter = t.Flag("alter", "Create or change a subscription.")
-	t.delete = t.Flag("delete", "Delete a subscription.")
-	t.describe = t.Flag("describe", "Show one subscription, or all.")
-	t.list = t.Flag("list", "List the names of the subscriptions.")
+	t.alter = t.Flag("alter", "Create or change a subscription.").Is(tool.Changes)
+	t.delete = t.Flag("delete", "Delete a subscription.").Is(tool.Changes)
+	t.describe = t.Flag("describe", "Show one subscription, or all.").Is(tool.Lists)
+	t.list = t.Flag("list", "List the names of the subscriptions.").Is(tool.Lists)
 	t.name = t.Value("name", "name", "The subscription's name.")
 	t.generate = t.Flag("generate-name", "Use a random id as the name.")
 	t.interval = t.Value("interval", "push interval", "Milliseconds between a client's pushes. An empty value restores the default.")
@@ -65,8 +65,8 @@ func (t *clientMetricsTool) run() error {
 }
 
 func (t *clientMetricsTool) parseArgs() error {
-	if err := t.Parse(); err != nil {
-		return t.Usage(err.Error())
+	if err := t.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := t.HelpOrVersion(aboutClientMetrics); err != nil {
 		return err

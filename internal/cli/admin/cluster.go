@@ -17,7 +17,7 @@ import (
 // list-endpoints, api-versions.
 func RunCluster(e *tool.Env) int {
 	p := clusterParser()
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if errors.Is(err, tool.ErrHelp) {
 		return 1 // like Kafka's tool
 	}
@@ -47,18 +47,18 @@ func clusterParser() *tool.ArgParser {
 		s.Group(true,
 			tool.Arg{Names: []string{"--bootstrap-server", "-b"}, Meta: "BOOTSTRAP_SERVER", Help: "The brokers to connect to."},
 			tool.Arg{Names: []string{"--bootstrap-controller", "-C"}, Meta: "BOOTSTRAP_CONTROLLER", Help: "The controllers to connect to."})
-		s.Add(tool.Arg{Names: []string{"--config"}, Meta: "CONFIG", Help: "(DEPRECATED) use --command-config."})
+		s.Add(tool.Arg{Names: []string{"--config"}, Meta: "CONFIG", Is: tool.ClientFile, Help: "(DEPRECATED) use --command-config."})
 		s.Add(tool.Arg{Names: []string{"--command-config", "-c"}, Meta: "COMMAND_CONFIG", Help: "A file with properties for the AdminClient."})
 		return s
 	}
-	sub("cluster-id", "Print the cluster's id.")
+	sub("cluster-id", "Print the cluster's id.").Is(tool.Lists)
 	unregister := sub("unregister", "Unregister a broker.")
 	unregister.Add(tool.Arg{Names: []string{"--id", "-i"}, Meta: "ID", Type: "Integer", Required: true, Help: "The broker's id."})
 	unregister.Add(tool.Arg{Names: []string{"--accept-loss"}, Help: "Give up the records that only this broker may have."})
 	sub("unregister-controller", "Unregister a controller.").Add(tool.Arg{Names: []string{"--id", "-i"}, Meta: "ID", Type: "Integer", Required: true, Help: "The controller's id."})
-	sub("list-endpoints", "List the brokers or controllers with their addresses.").Add(
+	sub("list-endpoints", "List the brokers or controllers with their addresses.").Is(tool.Lists).Add(
 		tool.Arg{Names: []string{"--include-fenced-brokers"}, Help: "Also list fenced brokers."})
-	sub("api-versions", "Print which APIs in which versions each node serves.")
+	sub("api-versions", "Print which APIs in which versions each node serves.").Is(tool.Lists)
 	return p
 }
 

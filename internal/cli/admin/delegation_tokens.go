@@ -48,10 +48,10 @@ func (t *tokensTool) run() error {
 
 // chooseAction parses and checks the command line.
 func (t *tokensTool) chooseAction() (func() error, error) {
-	create := t.Flag("create", "Create a token.")
-	renew := t.Flag("renew", "Extend the validity of a token.")
-	expire := t.Flag("expire", "Set the time at which a token expires.")
-	describe := t.Flag("describe", "Show the tokens that the principals in --owner-principal own or may renew.")
+	create := t.Flag("create", "Create a token.").Is(tool.Changes)
+	renew := t.Flag("renew", "Extend the validity of a token.").Is(tool.Changes)
+	expire := t.Flag("expire", "Set the time at which a token expires.").Is(tool.Changes)
+	describe := t.Flag("describe", "Show the tokens that the principals in --owner-principal own or may renew.").Is(tool.Reads)
 	t.server = t.Value("bootstrap-server", "servers", "REQUIRED: The servers to connect to.")
 	t.commandConfig = t.Value("command-config", "file", "REQUIRED: A file with properties for the AdminClient, including its login.")
 	t.owner = t.Optional("owner-principal", "principal", "The token's owner, such as User:alice.")

@@ -27,7 +27,7 @@ const (
 // feature-dependencies.
 func RunFeatures(e *tool.Env) int {
 	p := featuresParser()
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if err == nil {
 		err = featuresCommand(e, p, n)
 	}
@@ -35,6 +35,7 @@ func RunFeatures(e *tool.Env) int {
 	switch {
 	case err == nil, errors.Is(err, tool.ErrHelp):
 		return 0
+	case errors.As(err, new(tool.Exit)):
 	case errors.As(err, &a):
 		fmt.Fprintf(e.Stderr, "Command line error: %s. Type --help for help.", a.Text)
 	default:
@@ -49,7 +50,7 @@ func featuresParser() *tool.ArgParser {
 		tool.Arg{Names: []string{"--bootstrap-server"}, Meta: "BOOTSTRAP_SERVER", Help: "The brokers to connect to."},
 		tool.Arg{Names: []string{"--bootstrap-controller"}, Meta: "BOOTSTRAP_CONTROLLER", Help: "The controllers to connect to."})
 	p.Add(tool.Arg{Names: []string{"--command-config"}, Meta: "COMMAND_CONFIG", Help: "A file with properties for the AdminClient."})
-	describe := p.Sub("describe", "Show the features that a node supports and their finalized levels.")
+	describe := p.Sub("describe", "Show the features that a node supports and their finalized levels.").Is(tool.Lists)
 	describe.Add(tool.Arg{Names: []string{"--node-id"}, Meta: "NODE_ID", Type: "Integer", Help: "The node to query; the default is any node."})
 	change := func(name, help string, unsafe bool) {
 		s := p.Sub(name, help)
@@ -67,9 +68,9 @@ func featuresParser() *tool.ArgParser {
 	disable.Add(tool.Arg{Names: []string{"--feature"}, Meta: "FEATURE", Repeat: true, Help: "The feature to disable. Can be repeated."})
 	disable.Add(tool.Arg{Names: []string{"--unsafe"}, Help: "Disable it even if this may lose metadata."})
 	disable.Add(tool.Arg{Names: []string{"--dry-run"}, Help: "Only check whether the change is possible."})
-	mapping := p.Sub("version-mapping", "Show the feature levels of a release.")
+	mapping := p.Sub("version-mapping", "Show the feature levels of a release.").Is(tool.Elsewhere)
 	mapping.Add(tool.Arg{Names: []string{"--release-version"}, Meta: "RELEASE_VERSION", Help: fmt.Sprintf("The release; the default is %s.", metadata.LatestProductionVersion)})
-	dependencies := p.Sub("feature-dependencies", "Show which features a feature level depends on.")
+	dependencies := p.Sub("feature-dependencies", "Show which features a feature level depends on.").Is(tool.Elsewhere)
 	dependencies.Add(tool.Arg{Names: []string{"--feature"}, Meta: "FEATURE", Repeat: true, Required: true, Help: "The level of a feature, as feature=level. Can be repeated."})
 	return p
 }

@@ -27,18 +27,16 @@ func RunGetOffsets(e *tool.Env) int {
 
 func getOffsets(e *tool.Env) error {
 	a := tool.NewCommandLine(e)
+	a.Is(tool.Reads | tool.NeedsNoArgs)
 	bootstrap := a.Value("bootstrap-server", "HOST1:PORT1,…", "REQUIRED. The servers to connect to.")
-	rules := a.Value("topic-partitions", "topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3", "The partitions: a comma-separated list of topic[:partitions], where topic is a regular expression, and partitions is a number or a range that excludes its end.")
-	topic := a.Value("topic", "topic", "The topic, or a regular expression. The default is all topics. Can't be combined with --topic-partitions.")
+	rules := a.Value("topic-partitions", "topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3", "The partitions: a comma-separated list of topic[:partitions], where topic is a regular expression, and partitions is a number or a range that excludes its end.").Is(tool.Lists)
+	topic := a.Value("topic", "topic", "The topic, or a regular expression. The default is all topics. Can't be combined with --topic-partitions.").Is(tool.Lists | tool.Topic)
 	partitions := a.Value("partitions", "partition ids", "Partition ids, separated by commas. The default is all partitions. Can't be combined with --topic-partitions.")
 	at := a.Value("time", "<timestamp> / -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload", "The offset to print: that of the first record at or after a timestamp in milliseconds, or one of the named offsets. Partitions without such an offset are omitted.").Default("latest")
 	config := a.Value("command-config", "config file", "Properties for the AdminClient.")
 	exclude := a.Flag("exclude-internal-topics", "Omit internal topics.")
 	if err := a.Parse(); err != nil {
 		return err
-	}
-	if len(e.Args) == 0 {
-		return a.Usage("An interactive shell for getting topic-partition offsets.")
 	}
 	if err := a.HelpOrVersion("An interactive shell for getting topic-partition offsets."); err != nil {
 		return err

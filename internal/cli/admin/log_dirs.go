@@ -32,7 +32,7 @@ func logDirs(e *tool.Env) error {
 	a := tool.NewCommandLine(e)
 	bootstrap := a.Value("bootstrap-server", "The server(s) to use for bootstrapping", "REQUIRED: the servers to connect to.")
 	config := a.Value("command-config", "Admin client property file", "Properties for the AdminClient.")
-	describe := a.Flag("describe", "Describe the log directories of brokers.")
+	describe := a.Flag("describe", "Describe the log directories of brokers.").Is(tool.Lists)
 	topicList := a.Value("topic-list", "Topic list", "The topics to describe, separated by commas. The default is all.").Default("")
 	brokerList := a.Value("broker-list", "Broker list", "The brokers to query, separated by commas. The default is all.").Default("")
 	if err := a.ParseOrHelp(aboutLogDirs, bootstrap, describe); err != nil {

@@ -23,7 +23,7 @@ import (
 
 // RunMetadataQuorum implements kafka-metadata-quorum: describe, add-controller, remove-controller.
 func RunMetadataQuorum(e *tool.Env) int {
-	n, err := metadataQuorumParser().Parse(e.Args, e.Stdout)
+	n, err := metadataQuorumParser().Parse(e, e.Args)
 	if err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}
@@ -37,11 +37,11 @@ func metadataQuorumParser() *tool.ArgParser {
 		tool.Arg{Names: []string{"--bootstrap-controller"}, Meta: "BOOTSTRAP_CONTROLLER", Help: "The controllers to connect to."})
 	p.Add(tool.Arg{Names: []string{"--command-config"}, Meta: "COMMAND_CONFIG",
 		Help: "A file with properties for the AdminClient. For add-controller, this must be the new controller's server.properties."})
-	describe := p.Sub("describe", "Show the leader, the voters and their progress.")
+	describe := p.Sub("describe", "Show the leader, the voters and their progress.").Is(tool.Lists)
 	describe.Add(tool.Arg{Names: []string{"--status"}, Help: "Show the leader, the voters and the maximum lag."})
 	describe.Add(tool.Arg{Names: []string{"--replication"}, Help: "Show the log end offset and the lag of each voter and observer."})
 	describe.Add(tool.Arg{Names: []string{"--human-readable"}, Help: "Show times as \"… ms ago\"."})
-	add := p.Sub("add-controller", "Make a running controller a voter.")
+	add := p.Sub("add-controller", "Make a running controller a voter.").Is(tool.OwnFile)
 	add.Add(tool.Arg{Names: []string{"--dry-run"}, Help: "Only print what would be done."})
 	remove := p.Sub("remove-controller", "Remove a controller from the voters.")
 	remove.Add(tool.Arg{Names: []string{"--controller-directory-id", "-d"}, Meta: "CONTROLLER_DIRECTORY_ID", Required: true, Help: "The id of its metadata directory, as describe --replication shows it."})

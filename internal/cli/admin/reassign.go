@@ -60,11 +60,11 @@ func RunReassignPartitions(e *tool.Env) int {
 }
 
 func (t *reassignTool) options() {
-	t.verify = t.Flag("verify", "Show whether the moves in --reassignment-json-file are complete. If no partition is still moving, remove the throttles.")
-	t.generate = t.Flag("generate", "Propose a plan that spreads topics over brokers. Nothing is moved.")
-	t.execute = t.Flag("execute", "Start the moves in --reassignment-json-file.")
-	t.cancel = t.Flag("cancel", "Cancel the ongoing moves in --reassignment-json-file.")
-	t.list = t.Flag("list", "List all ongoing moves.")
+	t.verify = t.Flag("verify", "Show whether the moves in --reassignment-json-file are complete. If no partition is still moving, remove the throttles.").Is(tool.Changes)
+	t.generate = t.Flag("generate", "Propose a plan that spreads topics over brokers. Nothing is moved.").Is(tool.Reads)
+	t.execute = t.Flag("execute", "Start the moves in --reassignment-json-file.").Is(tool.Changes)
+	t.cancel = t.Flag("cancel", "Cancel the ongoing moves in --reassignment-json-file.").Is(tool.Changes)
+	t.list = t.Flag("list", "List all ongoing moves.").Is(tool.Lists)
 	t.bootstrap = t.Optional("bootstrap-server", "Server(s) to use for bootstrapping", "The brokers to connect to.")
 	t.commandConfig = t.Value("command-config", "Admin client property file", "Properties for the AdminClient.")
 	t.file = t.Value("reassignment-json-file", "manual assignment json file path", "The plan: "+

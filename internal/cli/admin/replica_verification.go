@@ -54,7 +54,8 @@ func RunReplicaVerification(e *tool.Env) int {
 
 func verifyReplicas(e *tool.Env) error {
 	t := tool.NewCommandLine(e)
-	brokers := t.Value("broker-list", "host:port,…", "REQUIRED: Brokers of the cluster.")
+	t.Is(tool.Reads | tool.NeedsNoArgs)
+	brokers := t.Value("broker-list", "host:port,…", "REQUIRED: Brokers of the cluster.").Is(tool.Servers)
 	config := t.Value("command-config", "file", "Properties of the client, for example for TLS and SASL. Kafka's tool lacks this option.")
 	size := t.Value("fetch-size", "bytes", "How much of a partition one request reads.").Default("1048576")
 	wait := t.Value("max-wait-ms", "ms", "How long a request waits for new records.").Default("1000")

@@ -82,11 +82,11 @@ func (t *topicsTool) run() error {
 func (t *topicsTool) options() {
 	t.bootstrap = t.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to, as a comma-separated list of host:port.")
 	t.commandConfig = t.Value("command-config", "property file", "Properties for the AdminClient.")
-	t.list = t.Flag("list", "List topics.")
-	t.create = t.Flag("create", "Create a topic.")
-	t.delete = t.Flag("delete", "Delete topics.")
-	t.alter = t.Flag("alter", "Change the number of partitions, and assign replicas to the new ones.")
-	t.describe = t.Flag("describe", "Show topics in detail.")
+	t.list = t.Flag("list", "List topics.").Is(tool.Lists)
+	t.create = t.Flag("create", "Create a topic.").Is(tool.Changes)
+	t.delete = t.Flag("delete", "Delete topics.").Is(tool.Changes)
+	t.alter = t.Flag("alter", "Change the number of partitions, and assign replicas to the new ones.").Is(tool.Changes)
+	t.describe = t.Flag("describe", "Show topics in detail.").Is(tool.Lists)
 	t.topic = t.Value("topic", "topic", "The topic to create, alter, describe or delete. All actions except --create also accept a regular expression in double quotes.")
 	t.topicID = t.Value("topic-id", "topic-id", "The id of the topic to describe.")
 	t.config = t.Value("config", "name=value", "A configuration of the topic to create. Can be repeated.")
@@ -107,7 +107,7 @@ func (t *topicsTool) options() {
 
 // check performs the checks that Kafka's tool makes before it connects to a broker.
 func (t *topicsTool) check() error {
-	if len(t.Env.Args) == 0 {
+	if t.IsEmpty() {
 		return t.Usage("Create, delete, describe, or change a topic.")
 	}
 	if err := t.HelpOrVersion("This tool helps to create, delete, describe, or change a topic."); err != nil {

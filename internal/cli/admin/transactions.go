@@ -21,7 +21,7 @@ import (
 // RunTransactions implements kafka-transactions.
 func RunTransactions(e *tool.Env) int {
 	p := transactionsParser()
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	switch {
 	case errors.Is(err, tool.ErrHelp):
 		return 1 // like Kafka's tool
@@ -42,14 +42,14 @@ func transactionsParser() *tool.ArgParser {
 	p.Add(tool.Arg{Names: []string{"-v", "--version"}, Version: true, Help: "Show the version."})
 	p.Add(tool.Arg{Names: []string{"--command-config"}, Meta: "FILE", Help: "A file with properties for the AdminClient."})
 	p.Add(tool.Arg{Names: []string{"--bootstrap-server"}, Meta: "host:port", Required: true, Help: "The servers to connect to."})
-	list := p.Sub("list", "List transactions.")
+	list := p.Sub("list", "List transactions.").Is(tool.Lists)
 	list.Add(tool.Arg{Names: []string{"--duration-filter"}, Meta: "DURATION_FILTER", Type: "Long", Help: "Only transactions that have been running for more than this many milliseconds. A negative number selects all."})
 	list.Add(tool.Arg{Names: []string{"--transactional-id-pattern"}, Meta: "TRANSACTIONAL_ID_PATTERN", Help: "Only transactional ids that match this regular expression."})
-	describe := p.Sub("describe", "Describe the state of a transactional id.")
+	describe := p.Sub("describe", "Describe the state of a transactional id.").Is(tool.Lists)
 	describe.Add(tool.Arg{Names: []string{"--transactional-id"}, Meta: "TRANSACTIONAL_ID", Required: true, Help: "The transactional id."})
 	topic := tool.Arg{Names: []string{"--topic"}, Meta: "TOPIC", Required: true, Help: "The topic."}
 	partition := tool.Arg{Names: []string{"--partition"}, Meta: "PARTITION", Type: "Integer", Required: true, Help: "The partition's number."}
-	producers := p.Sub("describe-producers", "Describe the active producers of a partition.")
+	producers := p.Sub("describe-producers", "Describe the active producers of a partition.").Is(tool.Lists)
 	producers.Add(tool.Arg{Names: []string{"--broker-id"}, Meta: "BROKER_ID", Type: "Integer", Help: "The replica to query; the default is the leader."})
 	producers.Add(topic)
 	producers.Add(partition)
@@ -60,7 +60,7 @@ func transactionsParser() *tool.ArgParser {
 	abort.Add(tool.Arg{Names: []string{"--producer-id"}, Meta: "PRODUCER_ID", Type: "Long", Help: "For brokers before 3.0: the producer id."})
 	abort.Add(tool.Arg{Names: []string{"--producer-epoch"}, Meta: "PRODUCER_EPOCH", Type: "Integer", Help: "For brokers before 3.0: the producer epoch."})
 	abort.Add(tool.Arg{Names: []string{"--coordinator-epoch"}, Meta: "COORDINATOR_EPOCH", Type: "Integer", Help: "For brokers before 3.0: the coordinator epoch."})
-	hanging := p.Sub("find-hanging", "Find transactions that no coordinator will end.")
+	hanging := p.Sub("find-hanging", "Find transactions that no coordinator will end.").Is(tool.Reads)
 	hanging.Add(tool.Arg{Names: []string{"--broker-id"}, Meta: "BROKER_ID", Type: "Integer", Help: "Search the partitions of this broker."})
 	hanging.Add(tool.Arg{Names: []string{"--max-transaction-timeout"}, Meta: "MAX_TRANSACTION_TIMEOUT", Type: "Integer", Default: "15", Help: "The maximum transaction timeout in minutes."})
 	hanging.Add(tool.Arg{Names: []string{"--topic"}, Meta: "TOPIC", Help: "Search this topic."})

@@ -47,31 +47,29 @@ type command struct {
 // Run implements highwater backup. It returns 0 for success, 1 for a problem or a refusal, and 2
 // for an error.
 func Run(e *tool.Env) int {
-	commands := map[string]func(*command) error{
-		"run": runCommand, "list": listCommand, "verify": verifyCommand, "restore": restoreCommand, "expire": expireCommand,
-		"upgrade": upgradeCommand,
+	c := &command{CommandLine: tool.NewCommandLine(e), ctx: e.Context, runtime: backuploop.NewRuntime(e.Context)}
+	sub := func(name, summary string, run func(*command) error) tool.Command {
+		return tool.Command{Name: name, Summary: summary, Run: func() error {
+			c.where = newStoreOptions(c)
+			c.verbose = c.Flag("verbose", "Don't shorten long lists.")
+			return run(c)
+		}}
 	}
-	if len(e.Args) == 0 || commands[e.Args[0]] == nil {
-		if len(e.Args) > 0 && e.Args[0] != "--help" {
-			e.Errorf("highwater backup: the first argument must be a command, not %q\n", e.Args[0])
-		}
-		e.Errorf("%s", about)
-		return 2
-	}
-	name, inner := e.Args[0], *e
-	inner.Args = e.Args[1:]
-	c := &command{CommandLine: tool.NewCommandLine(&inner), ctx: e.Context, runtime: backuploop.NewRuntime(e.Context)}
-	c.where = newStoreOptions(c)
-	c.verbose = c.Flag("verbose", "Don't shorten long lists.")
-	err := commands[name](c)
+	err := c.Dispatch(about,
+		sub("run", "copy a cluster to a store, and complete points", runCommand),
+		sub("list", "show the points, and what they lack", listCommand),
+		sub("verify", "read a point through", verifyCommand),
+		sub("restore", "restore a cluster, or one topic", restoreCommand),
+		sub("expire", "remove old points", expireCommand),
+		sub("upgrade", "give a store the newest format", upgradeCommand))
 	for _, closer := range slices.Backward(c.closers) {
 		closer()
 	}
-	return c.report(name, err)
+	return c.report(err)
 }
 
 // report prints why a command has ended, and returns its exit status.
-func (c *command) report(name string, err error) int {
+func (c *command) report(err error) int {
 	status := tool.Exit(2)
 	switch {
 	case err == nil:
@@ -81,9 +79,9 @@ func (c *command) report(name string, err error) int {
 		status = c.Env.Stopped()
 		c.Env.Errorf("Interrupted.")
 	case errors.Is(err, archive.ErrKey):
-		c.Env.Errorf("highwater backup %s: %v; check --encryption-key-file", name, err)
+		c.Env.Errorf("%s: %v; check --encryption-key-file", c.Title("backup"), err)
 	default:
-		c.Env.Errorf("highwater backup %s: %v", name, err)
+		c.Env.Errorf("%s: %v", c.Title("backup"), err)
 	}
 	if c.resume != "" && status != 0 {
 		c.Env.Errorf("%s", c.resume)

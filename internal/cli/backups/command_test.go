@@ -60,7 +60,7 @@ func (s *session) must(err error) {
 func TestMistakes(t *testing.T) {
 	s := newSession(t, "localhost:1")
 	for line, want := range map[string]string{
-		"lsit":                         "must be a command",
+		"lsit":                         "name one of the commands run, list",
 		"list":                         "doesn't exist.*mounted",
 		"expire --keep 7d":             "doesn't exist",
 		"expire":                       "--keep 7d",

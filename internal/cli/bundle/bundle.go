@@ -51,6 +51,7 @@ func (t Tool) Run(e *tool.Env) int {
 
 func (t Tool) run(e *tool.Env) error {
 	a := tool.NewCommandLine(e)
+	a.Is(tool.Reads | tool.WordNames)
 	output := a.Value("output", "file", "The archive, which must not exist, or - for standard output. The default is highwater-bundle-TIME.tar.gz.")
 	bootstrap := a.Value("bootstrap-server", "host:port,…", "Brokers of the cluster. The default is the node itself.")
 	controllers := a.Value("bootstrap-controller", "host:port,…", "Controllers to ask about the quorum, instead of the brokers.")
@@ -58,8 +59,8 @@ func (t Tool) run(e *tool.Env) error {
 	logs := a.Value("log", "file", "A further file with the node's log. May be repeated.")
 	overrides := a.Value("override", "key=value", "As for kafka-server-start. May be repeated.")
 	timeout := a.Value("timeout", "duration", "How long to wait for disks and nodes.").Default("30s")
-	if err := a.Parse(); err != nil {
-		return a.Usage(err.Error())
+	if err := a.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := a.HelpOrVersion(about); err != nil {
 		return err

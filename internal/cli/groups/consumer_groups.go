@@ -49,11 +49,11 @@ func (g *consumerGroups) options() {
 	g.group = g.Value("group", "group id", "The consumer group. Can be repeated.")
 	g.topic = g.Value("topic", "topic", "A topic whose offsets are reset or deleted, or some of its partitions: topic:0,1,2. Can be repeated.")
 	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
-	g.list = g.Flag("list", "List the consumer groups.")
+	g.list = g.Flag("list", "List the consumer groups.").Is(tool.Lists)
 	g.allGroups = g.Flag("all-groups", "Apply to all consumer groups.")
-	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.")
+	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.").Is(tool.Reads)
 	g.kind = g.Optional("type", "String", "With --list: show the types, or only groups of the given types: classic,consumer.")
-	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.")
+	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.").Is(tool.Elsewhere)
 }
 
 // relativeOptions adds the ways to reset offsets that share groups lack. It follows commonOptions.
@@ -65,13 +65,13 @@ func (g *consumerGroups) relativeOptions() {
 
 // commonOptions declares the options that the tools for share groups and streams groups have too.
 func (g *consumerGroups) commonOptions() {
-	g.describe = g.Flag("describe", "Show a group's offsets, members or state.")
-	g.remove = g.Flag("delete", "Delete groups and their offsets.")
+	g.describe = g.Flag("describe", "Show a group's offsets, members or state.").Is(tool.Lists)
+	g.remove = g.Flag("delete", "Delete groups and their offsets.").Is(tool.Changes)
 	g.timeout = g.Value("timeout", "timeout (ms)", "Timeout of each request.").Default("30000")
 	g.commandConfig = g.Value("command-config", "command config property file", "A file with properties for the AdminClient.")
-	g.deleteOffsets = g.Flag("delete-offsets", "Delete a group's offsets for topics.")
+	g.deleteOffsets = g.Flag("delete-offsets", "Delete a group's offsets for topics.").Is(tool.Changes)
 	g.dryRun = g.Flag("dry-run", "With --reset-offsets: only show the new offsets.")
-	g.execute = g.Flag("execute", "Set the new offsets.")
+	g.execute = g.Flag("execute", "Set the new offsets.").Is(tool.Changes)
 	g.export = g.Flag("export", "Print the new offsets as CSV, for --from-file.")
 	g.toOffset = g.Value("to-offset", "offset", "Reset to this offset.")
 	g.fromFile = g.Value("from-file", "path to CSV file", "Reset to the offsets in a file with lines topic,partition,offset, or group,topic,partition,offset for several groups.")

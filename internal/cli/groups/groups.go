@@ -31,14 +31,14 @@ func RunGroups(e *tool.Env) int {
 func (g *groupsTool) run() error {
 	g.bootstrap = g.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to.")
 	g.commandConfig = g.Value("command-config", "command config property file", "A file with properties for the AdminClient.")
-	g.list = g.Flag("list", "List the groups.")
+	g.list = g.Flag("list", "List the groups.").Is(tool.Lists)
 	g.kind = g.Value("group-type", "type", "Only groups of this type: classic, consumer, share or streams.")
 	g.protocol = g.Value("protocol", "protocol", "Only groups with this protocol type.")
 	g.consumer = g.Flag("consumer", "Only groups of consumers, of either type.")
 	g.share = g.Flag("share", "Only share groups.")
 	g.streams = g.Flag("streams", "Only streams groups.")
-	if err := g.Parse(); err != nil {
-		return g.Usage(err.Error())
+	if err := g.ParseOrUsage(); err != nil {
+		return err
 	}
 	const about = "This tool helps to list groups of all types."
 	if err := g.HelpOrVersion(about); err != nil {

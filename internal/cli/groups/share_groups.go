@@ -25,9 +25,9 @@ func (g *shareGroups) options() {
 	g.group = g.Value("group", "share group", "The share group.")
 	g.topic = g.Value("topic", "topic", "A topic whose offsets are reset or deleted. To reset some partitions: topic:0,1,2. Can be repeated.")
 	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
-	g.list = g.Flag("list", "List the share groups.")
+	g.list = g.Flag("list", "List the share groups.").Is(tool.Lists)
 	g.allGroups = g.Flag("all-groups", "Apply to all share groups.")
-	g.reset = g.Flag("reset-offsets", "Set the start offsets of a group without active members. Needs --dry-run or --execute.")
+	g.reset = g.Flag("reset-offsets", "Set the start offsets of a group without active members. Needs --dry-run or --execute.").Is(tool.Reads)
 	g.commonOptions()
 	g.scenarios = []*tool.Option{g.fromFile, g.toCurrent, g.toDatetime, g.toEarliest, g.toLatest, g.toOffset}
 }

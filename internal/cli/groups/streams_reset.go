@@ -44,9 +44,9 @@ Output topics and the instances' local state remain. Remove that state with Kafk
 `
 
 func (r *streamsReset) options() {
-	r.application = r.Value("application-id", "id", "REQUIRED: The application's application.id.")
+	r.application = r.Value("application-id", "id", "REQUIRED: The application's application.id.").Is(tool.Group)
 	r.bootstrap = r.Value("bootstrap-server", "server to connect to", "The servers to connect to.").Default(tool.LocalBroker)
-	r.input = r.Value("input-topics", "list", "The topics whose offsets are reset, with commas between them.")
+	r.input = r.Value("input-topics", "list", "The topics whose offsets are reset, with commas between them.").Is(tool.Topic)
 	r.intermediate = r.Value("intermediate-topics", "list", "(DEPRECATED) Topics that are both input and output. Their offsets move to the end.")
 	r.internal = r.Value("internal-topics", "list", "Delete only these of the internal topics that --dry-run lists or leaves out.")
 	r.toOffset = r.Value("to-offset", "offset", "Reset to this offset.")
@@ -65,8 +65,8 @@ func (r *streamsReset) options() {
 
 func (r *streamsReset) check() error {
 	r.options()
-	if err := r.Parse(); err != nil {
-		return r.Usage(err.Error())
+	if err := r.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := r.HelpOrVersion(aboutStreamsReset); err != nil {
 		return err

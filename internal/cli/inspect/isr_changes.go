@@ -41,14 +41,15 @@ func RunISRChanges(e *tool.Env) int {
 
 func isrChanges(e *tool.Env) error {
 	t := tool.NewCommandLine(e)
+	t.Is(tool.Lists | tool.NeedsNoArgs)
 	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "The brokers. The default is $"+tool.ServersVariable+".")
 	controllers := t.Value("bootstrap-controller", "host:port,…", "The controllers.")
 	config := t.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	topic := t.Value("topic", "regex", "The topics to watch. Can be repeated.").Default(".*")
 	history := t.Flag("from-beginning", "First print the earlier changes that are still known: a broker's last 2,000, or those after a controller's latest snapshot.")
-	zookeeper := t.Value("zookeeper", "", "").Hide()
-	if err := t.Parse(); err != nil {
-		return t.Usage(err.Error())
+	zookeeper := t.Value("zookeeper", "", "").Hide().Is(tool.Elsewhere)
+	if err := t.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := t.HelpOrVersion(aboutISRChanges); err != nil {
 		return err

@@ -22,7 +22,7 @@ import (
 func RunMetadataShell(e *tool.Env) int {
 	p := metadataShellParser()
 	options, command := splitShellArgs(e.Args)
-	n, err := p.Parse(options, e.Stdout)
+	n, err := p.Parse(e, options)
 	if errors.Is(err, tool.ErrHelp) {
 		return 1 // like Kafka's tool
 	}
@@ -42,8 +42,9 @@ func RunMetadataShell(e *tool.Env) int {
 
 func metadataShellParser() *tool.ArgParser {
 	p := &tool.ArgParser{Prog: "kafka-metadata-shell", Description: "Shows the metadata of a cluster as a tree of files. The commands are cat, find, ls and tree; without a command, the shell is interactive."}
+	p.Is(tool.Reads | tool.NeedsNoArgs)
 	p.Group(false,
-		tool.Arg{Names: []string{"--snapshot", "-s"}, Meta: "SNAPSHOT", Help: "A snapshot or a segment of __cluster_metadata-0, or this directory."},
+		tool.Arg{Names: []string{"--snapshot", "-s"}, Meta: "SNAPSHOT", Is: tool.Elsewhere, Help: "A snapshot or a segment of __cluster_metadata-0, or this directory."},
 		tool.Arg{Names: []string{"--bootstrap-server"}, Meta: "BOOTSTRAP_SERVER", Help: "Any broker of a running cluster from which to read the metadata."},
 		tool.Arg{Names: []string{"--bootstrap-controller"}, Meta: "BOOTSTRAP_CONTROLLER", Help: "Any controller of a running cluster from which to read the metadata."})
 	p.Add(tool.Arg{Names: []string{"--command-config"}, Meta: "COMMAND_CONFIG", Help: "A file with properties for the connection to a running cluster."})

@@ -1,14 +1,12 @@
 package kubernetes
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -90,15 +88,21 @@ type command struct {
 // status, so that Kubernetes starts the job's pod again.
 func (t Tool) Run(e *tool.Env) int {
 	line := tool.NewCommandLine(e)
-	err := line.Parse()
-	if err == nil {
-		err = line.HelpOrVersion(cmp.Or(aboutCommands[line.Command()], about))
-	}
-	if err == nil {
+	run := func() error {
+		if err := line.ParseOrHelp(aboutCommands[line.Command]); err != nil {
+			return err
+		}
+		if len(line.Rest) > 0 {
+			return fmt.Errorf("unexpected argument %q", line.Rest[0])
+		}
 		e.Stoppable()
 		c := &command{Tool: t, Env: e, root: "/", getenv: os.Getenv, sleep: client.Sleep, listens: listens, presented: presented}
-		err = c.run(line.Rest)
+		return c.run(line.Command)
 	}
+	err := line.Dispatch(about,
+		tool.Command{Name: "prepare", Summary: "configure a pod's node", Run: run},
+		tool.Command{Name: "check", Summary: "refuse an upgrade that would lose data", Run: run},
+		tool.Command{Name: "finish", Summary: "complete growth, and restart outdated pods", Run: run})
 	if status, ok := errors.AsType[tool.Exit](err); ok {
 		return int(status)
 	} else if err != nil && e.Context.Err() != nil {
@@ -111,10 +115,7 @@ func (t Tool) Run(e *tool.Env) int {
 	return 0
 }
 
-func (c *command) run(words []string) (err error) {
-	if len(words) != 1 || !slices.Contains([]string{"prepare", "check", "finish"}, words[0]) {
-		return errors.New("name one command: prepare, check or finish")
-	}
+func (c *command) run(name string) (err error) {
 	if err := decode(releaseVariable, c.getenv(releaseVariable), &c.release); err != nil {
 		return err
 	}
@@ -122,13 +123,13 @@ func (c *command) run(words []string) (err error) {
 		return err
 	}
 	defer c.api.Close()
-	if words[0] == "prepare" {
+	if name == "prepare" {
 		return c.prepare()
 	}
 	if err := decode(goalVariable, c.getenv(goalVariable), &c.goal); err != nil {
 		return err
 	}
-	if words[0] == "check" {
+	if name == "check" {
 		return c.check()
 	}
 	if err := c.checkValues(); err != nil {

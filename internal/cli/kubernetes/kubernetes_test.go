@@ -198,7 +198,7 @@ func (w *world) run(word, root, pod, want string) {
 			return nil
 		},
 	}
-	if err := c.run([]string{word}); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+	if err := c.run(word); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 		w.Fatalf("%s %s: got %v, want %q\n%s", word, pod, err, want, &out)
 	}
 }
@@ -282,8 +282,8 @@ func (w *world) Close() {}
 
 func TestOutsideOfAPod(t *testing.T) {
 	t.Setenv(releaseVariable, "")
-	for args, want := range map[string]string{"--help": "highwater kubernetes finish", "start": "name one command", "check": "only works in a pod"} {
-		if status, _, got := tooltest.Call(t, Tool{}.Run, args); status != 1 || !strings.Contains(got, want) {
+	for args, want := range map[string]string{"finish --help": "highwater kubernetes finish", "start": "name one of the commands", "check": "only works in a pod"} {
+		if status, _, got := tooltest.Call(t, Tool{}.Run, strings.Fields(args)...); status != 1 || !strings.Contains(got, want) {
 			t.Errorf("%s: got %d, %s; want %s", args, status, got, want)
 		}
 	}

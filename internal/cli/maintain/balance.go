@@ -21,6 +21,7 @@ It shows its plan and asks before it changes anything. You can interrupt it and 
 func RunBalance(e *tool.Env) int { return runMaintenance(e, balanceCommand) }
 
 func balanceCommand(base *maintenance) error {
+	base.Is(tool.NeedsNoArgs)
 	leadersOnly := base.Flag("leaders-only", "Even out only the leaders. This copies no data.")
 	ignoreRacks := base.Flag("disable-rack-aware", "Ignore the brokers' racks.")
 	m, err := newMover(base, aboutBalance)

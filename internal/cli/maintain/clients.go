@@ -37,6 +37,7 @@ const shownClients = 20
 func RunClients(e *tool.Env) int { return runMaintenance(e, clientsCommand) }
 
 func clientsCommand(m *maintenance) error {
+	m.Is(tool.Reads | tool.NeedsNoArgs)
 	asJSON := m.Flag("json", "Print all matching clients as JSON.")
 	q, brokers, err := m.parseClientsQuery()
 	if err != nil {

@@ -25,6 +25,7 @@ Risks, such as a topic with one replica, are listed too, but are no findings.
 func RunDoctor(e *tool.Env) int { return runMaintenance(e, doctorCommand) }
 
 func doctorCommand(m *maintenance) error {
+	m.Is(tool.Reads | tool.NeedsNoArgs | tool.Advises)
 	watch := m.Value("watch", "duration", "How long to watch replicas that lag.").Default("3s")
 	if err := m.parseArgs(aboutDoctor); err != nil {
 		return err

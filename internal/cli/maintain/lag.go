@@ -26,6 +26,7 @@ The exit status is 0 even if groups lag, 1 if some groups could not be examined,
 func RunLag(e *tool.Env) int { return runMaintenance(e, lagCommand) }
 
 func lagCommand(m *maintenance) error {
+	m.Is(tool.Reads | tool.NeedsNoArgs)
 	group := m.Value("group", "name", "Show only this group, with its partitions.")
 	asJSON := m.Flag("json", "Print JSON.")
 	if err := m.parseArgs(aboutLag); err != nil {

@@ -28,7 +28,7 @@ func TestMaintenanceArguments(t *testing.T) {
 		}
 	}
 	f(RunSafe, "stop", "highwater safe stop NODE")
-	f(RunSafe, "halt 1", "highwater safe stop NODE")
+	f(RunSafe, "halt 1", "name one of the commands stop, drain")
 	f(RunSafe, "stop kafka-1", `"kafka-1" is not a node id`)
 	f(RunSafe, "remove-controller 1 2", "remove-controller NODE")
 	f(RunSafe, "min-isr orders 2", "min-isr 2 orders")

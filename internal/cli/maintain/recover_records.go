@@ -61,12 +61,13 @@ type savedPartition struct {
 }
 
 func recoverRecordsCommand(m *maintenance) error {
+	m.Is(tool.Reads)
 	topic := m.Value("topic", "name", "Only the records of this topic.")
 	partition := m.Value("partition", "number", "Only those of this partition of --topic.")
 	offsets := m.Value("offsets", "first-last", "Only those that had these offsets in --partition.")
 	include := m.Value("include", "kinds", "Besides the lost records, choose these kinds, separated by commas: aborted, unknown, removed.").Split()
 	show := m.Flag("print", "Print each chosen record.")
-	write := m.Flag("write", "Write the chosen records of each topic to a new one, TOPIC"+recoveredSuffix+". It shows its plan, and asks.")
+	write := m.Flag("write", "Write the chosen records of each topic to a new one, TOPIC"+recoveredSuffix+". It shows its plan, and asks.").Is(tool.Changes)
 	to := m.Value("to-topic", "name", "With --write and --topic: write to this topic instead. It is created if it doesn't exist.")
 	m.addChangeOptions("Write to a compacted topic, where the old records then replace newer values of their keys. Also write records that are older than the topic's retention.")
 	if err := m.parseArgs(aboutRecoverRecords); err != nil {

@@ -38,6 +38,7 @@ type rewinder struct {
 }
 
 func rewindGroupsCommand(m *maintenance) error {
+	m.Is(tool.NeedsNoArgs)
 	group := m.Value("group", "id", "REQUIRED: A group to rewind. Repeat the option for several.")
 	before := m.Value("before", "time", "The time, such as 2027-01-31T14:05:00Z. It is compared with the times of commits, not of records.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")

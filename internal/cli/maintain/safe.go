@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,11 +47,22 @@ writable. Changes nothing.
 func RunSafe(e *tool.Env) int { return runMaintenance(e, safeCommand) }
 
 func safeCommand(m *maintenance) error {
+	m.Is(tool.Reads)
 	asJSON := m.Flag("json", "Print the answer as JSON.")
-	if err := m.parseArgs(cmp.Or(aboutSafeSteps[m.Command()], aboutSafe) + safeStatus); err != nil {
+	run := func() error { return m.judgeStep(asJSON) }
+	return m.Dispatch(aboutSafe+safeStatus,
+		tool.Command{Name: "stop", Summary: "is it safe to stop nodes?", Run: run},
+		tool.Command{Name: "drain", Summary: "is it safe to move all replicas away from brokers?", Run: run},
+		tool.Command{Name: "reassign", Summary: "is it safe to execute a reassignment?", Run: run},
+		tool.Command{Name: "remove-controller", Summary: "is it safe to remove a voter?", Run: run},
+		tool.Command{Name: "min-isr", Summary: "is it safe to change min.insync.replicas?", Run: run})
+}
+
+func (m *maintenance) judgeStep(asJSON *tool.Option) error {
+	if err := m.parseArgs(aboutSafeSteps[m.Command] + safeStatus); err != nil {
 		return err
 	}
-	step, err := parseSafeStep(m.Rest)
+	step, err := parseSafeStep(append([]string{m.Command}, m.Rest...))
 	if err != nil {
 		return err
 	}

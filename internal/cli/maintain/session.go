@@ -25,7 +25,7 @@ type Session struct {
 // Connect opens a session. throttle limits its moves in bytes per second, unless it is 0.
 func Connect(e *tool.Env, props []client.Property, throttle int64) (*Session, error) {
 	inner := *e
-	inner.Args = []string{"--yes"}
+	inner.Args, inner.Defaults = []string{"--yes"}, nil
 	m, err := newMover(newMaintenance(&inner), "")
 	if err != nil {
 		return nil, err

@@ -46,61 +46,102 @@ type standbyTool struct {
 }
 
 func standbyCommand(m *maintenance) error {
-	source := m.Value("source", "host:port,…", "For follow and rejoin: brokers of the other cluster, as this one's brokers reach them.")
-	address := m.Value("address", "host:port,…", "For follow: this cluster's brokers, as the source reaches them. The default is the listener with the name of the source's.")
-	polls := m.Flag("poll-offsets", "For follow: copy only the groups' offsets, because Kafka hides its internal topics.")
-	leaveOut := m.Value("leave-out", "TOPIC[-N],…", "For promote and detach: topics or partitions that must not hold the cut back. Their transactions may then be torn.")
-	cuts := m.Command() == standby.Promote || m.Command() == standby.Detach
-	help, isCommand := standbyHelps[m.Command()]
-	m.addChangeOptions(cmp.Or(help.force, "Override some refusals, which can lose records. highwater help standby COMMAND names them."))
-	if isCommand && m.Command() != standby.Follow {
-		address.Hide()
-		polls.Hide()
-		if m.Command() != standby.Rejoin {
-			source.Hide()
-		}
-	}
-	if isCommand && !cuts {
-		leaveOut.Hide()
-	}
-	if m.Command() == "status" {
-		m.yes.Hide()
-		m.force.Hide()
-		m.dryRun.Hide()
-	}
-	if err := m.parseArgs(cmp.Or(help.about, aboutStandby)); err != nil {
-		return err
-	}
-	verbs := []string{standby.Follow, "status", standby.Switch, standby.Promote, standby.Rejoin, standby.Detach}
-	if len(m.Rest) != 1 || !slices.Contains(verbs, m.Rest[0]) {
-		return fmt.Errorf("name one of the commands %s; --help explains them", strings.Join(verbs, ", "))
-	}
-	t := &standbyTool{maintenance: m, order: standby.Order{Verb: m.Rest[0], PollOffsets: m.Has(polls), Force: m.Has(m.force)}}
-	o := &t.order
-	names, err := t.Get(leaveOut)
-	o.LeaveOut = strings.Fields(strings.ReplaceAll(names, ",", " "))
-	err = cmp.Or(err, t.addresses(source, "--source", &o.SourceAddresses), t.addresses(address, "--address", &o.OwnAddresses))
-	switch {
-	case err != nil:
-		return err
-	case t.Has(leaveOut) && o.Verb != standby.Promote && o.Verb != standby.Detach:
-		return errors.New("--leave-out is only for promote and detach")
-	case o.Verb == standby.Follow && o.SourceAddresses == nil:
-		return errors.New("name the cluster to copy with --source")
-	case o.Verb != standby.Follow && (o.PollOffsets || o.OwnAddresses != nil || (o.SourceAddresses != nil && o.Verb != standby.Rejoin)):
-		return errors.New("--address and --poll-offsets are only for follow, and --source for follow and rejoin")
-	}
+	t := &standbyTool{maintenance: m}
+	m.Is(tool.Advises)
 	m.slowAnswers = true
-	if err := m.connect(); err != nil {
+	return m.Dispatch(aboutStandby,
+		tool.Command{Name: standby.Follow, Summary: "make an empty cluster the standby", Run: t.followCommand},
+		tool.Command{Name: "status", Summary: "show the role and the lag", Run: t.statusCommand},
+		tool.Command{Name: standby.Switch, Summary: "swap the roles of two running clusters", Run: t.switchCommand},
+		tool.Command{Name: standby.Promote, Summary: "go on without a lost primary", Run: t.cutCommand},
+		tool.Command{Name: standby.Rejoin, Summary: "make the old primary the standby", Run: t.rejoinCommand},
+		tool.Command{Name: standby.Detach, Summary: "make two ordinary clusters again", Run: t.cutCommand})
+}
+
+const aboutSource = "Brokers of the other cluster, as this one's brokers reach them."
+
+func (t *standbyTool) followCommand() error {
+	source := t.Value("source", "host:port,…", "REQUIRED: "+aboutSource)
+	address := t.Value("address", "host:port,…", "This cluster's brokers, as the source reaches them. The default is the listener with the name of the source's.")
+	polls := t.Flag("poll-offsets", "Copy only the groups' offsets, because Kafka hides its internal topics.")
+	if err := t.parseOrder(); err != nil {
+		return err
+	}
+	o := &t.order
+	o.PollOffsets = t.Has(polls)
+	if err := cmp.Or(t.addresses(source, "--source", &o.SourceAddresses), t.addresses(address, "--address", &o.OwnAddresses)); err != nil {
+		return err
+	}
+	if o.SourceAddresses == nil {
+		return errors.New("name the cluster to copy with --source")
+	}
+	return t.connected(t.change)
+}
+
+func (t *standbyTool) statusCommand() error {
+	t.Is(tool.Reads)
+	if err := t.parse(); err != nil {
+		return err
+	}
+	return t.connected(t.status)
+}
+
+func (t *standbyTool) switchCommand() error {
+	if err := t.parseOrder(); err != nil {
+		return err
+	}
+	return t.connected(t.change)
+}
+
+// cutCommand implements promote and detach.
+func (t *standbyTool) cutCommand() error {
+	leaveOut := t.Value("leave-out", "TOPIC[-N],…", "Topics or partitions that must not hold the cut back. Their transactions may then be torn.")
+	if err := t.parseOrder(); err != nil {
+		return err
+	}
+	names, err := t.Get(leaveOut)
+	if err != nil {
+		return err
+	}
+	t.order.LeaveOut = strings.Fields(strings.ReplaceAll(names, ",", " "))
+	return t.connected(t.change)
+}
+
+func (t *standbyTool) rejoinCommand() error {
+	source := t.Value("source", "host:port,…", aboutSource)
+	if err := t.parseOrder(); err != nil {
+		return err
+	}
+	if err := t.addresses(source, "--source", &t.order.SourceAddresses); err != nil {
+		return err
+	}
+	return t.connected(t.change)
+}
+
+func (t *standbyTool) parse() error {
+	err := t.parseArgs(standbyHelps[t.Command].about)
+	if err == nil && len(t.Rest) > 0 {
+		return fmt.Errorf("unexpected argument %q; --help lists the options", t.Rest[0])
+	}
+	return err
+}
+
+// parseOrder is parse for the commands that change the cluster.
+func (t *standbyTool) parseOrder() error {
+	t.addChangeOptions(standbyHelps[t.Command].force)
+	err := t.parse()
+	t.order = standby.Order{Verb: t.Command, Force: t.Has(t.force)}
+	return err
+}
+
+func (t *standbyTool) connected(run func() error) error {
+	if err := t.connect(); err != nil {
 		return err
 	}
 	if err := t.checkOneCluster(); err != nil {
 		return err
 	}
-	if o.Verb == "status" {
-		return t.status()
-	}
-	return t.change()
+	return run()
 }
 
 func (t *standbyTool) addresses(o *tool.Option, name string, to *[]string) error {

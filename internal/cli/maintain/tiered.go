@@ -72,6 +72,8 @@ func RunTiered(e *tool.Env) int { return runMaintenance(e, tieredCommand) }
 // tieredTool has what the commands know of the cluster and the bucket.
 type tieredTool struct {
 	*maintenance
+	file, topicOption, partitionOption, leaveOutOption, ownPrefixOption *tool.Option
+
 	topic     string // or "" for all
 	partition int32  // or -1 for all
 	leftOut   []kafka.UUID
@@ -97,79 +99,93 @@ type tieredTool struct {
 }
 
 func tieredCommand(m *maintenance) error {
-	file := m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
-	topic := m.Value("topic", "name", "Only this topic.")
-	partition := m.Value("partition", "number", "Only this partition of the topic.")
-	leaveOut := m.Value("leave-out", "id,…", "Segments to pass over, by the ids in their keys. One that has an entry keeps it.")
-	offsets := m.Value("offsets", "all|none|first-last", "For resume: the uploaded records that consumers should get. A range needs --partition.")
-	epoch := m.Value("leader-epoch", "number", "For resume: of several histories, the one that ends in this epoch. It needs --partition.")
-	save := m.Value("save", "directory", "For diverged: download the records into .diverged files below this directory.")
-	release := m.Flag("release", "For diverged: stop keeping the records, so that retention deletes them.")
-	ownPrefix := m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix. For adopt: no other cluster uses the topic's objects.")
-	leaveGroups := m.Flag("leave-groups", "For resume and --release: go on although groups with members may skip new records.")
-	topicID := m.Value("topic-id", "id", "For adopt: of several topics with this name, the one with this id.")
-	partitions := m.Value("partitions", "number", "For adopt: the number of partitions, if the last ones have no uploads.")
-	factor := m.Value("replication-factor", "number", "For adopt: the number of replicas. The default is the cluster's.")
+	t := &tieredTool{maintenance: m, deleted: map[kafka.UUID]bool{}}
+	t.file = m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
+	t.topicOption = m.Value("topic", "name", "Only this topic.")
+	t.partitionOption = m.Value("partition", "number", "Only this partition of the topic.")
+	t.leaveOutOption = m.Value("leave-out", "id,…", "Segments to pass over, by the ids in their keys. One that has an entry keeps it.")
+	t.ownPrefixOption = m.Flag("own-prefix", "In a cluster that was restored from a backup: the original has never used this bucket and prefix. For adopt: no other cluster uses the topic's objects.")
 	m.yes = m.Flag("yes", "Don't ask for confirmation.")
 	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
-	if tieredHelps[m.Command()] != "" && m.Command() != "resume" {
-		offsets.Hide()
-		epoch.Hide()
-	}
-	if m.Command() == "rebuild" || m.Command() == "adopt" {
-		leaveGroups.Hide()
-	}
-	if tieredHelps[m.Command()] != "" && m.Command() != "adopt" {
-		topicID.Hide()
-		partitions.Hide()
-		factor.Hide()
-	}
-	if tieredHelps[m.Command()] != "" && m.Command() != "diverged" {
-		save.Hide()
-		release.Hide()
-	}
-	if err := m.parseArgs(cmp.Or(tieredHelps[m.Command()], aboutTiered) + tieredExitStatus); err != nil {
+	return m.Dispatch(aboutTiered+tieredExitStatus,
+		tool.Command{Name: "rebuild", Summary: "write the catalogue's lost entries again", Run: t.rebuildCommand},
+		tool.Command{Name: "resume", Summary: "let a partition without logs go on after its uploads", Run: t.resumeCommand},
+		tool.Command{Name: "diverged", Summary: "save the uploaded records that an election has lost", Run: t.divergedCommand},
+		tool.Command{Name: "adopt", Summary: "restore a lost cluster's topic from the bucket alone", Run: t.adoptCommand})
+}
+
+func (t *tieredTool) rebuildCommand() error {
+	if err := t.parse(); err != nil {
 		return err
 	}
-	t := &tieredTool{maintenance: m, deleted: map[kafka.UUID]bool{}}
-	if err := t.parseScope(topic, partition, leaveOut); err != nil {
+	return t.afterSurvey(t.rebuild)
+}
+
+func (t *tieredTool) resumeCommand() error {
+	offsets := t.Value("offsets", "all|none|first-last", "The uploaded records that consumers should get. A range needs --partition.")
+	epoch := t.Value("leader-epoch", "number", "Of several histories, the one that ends in this epoch. It needs --partition.")
+	leaveGroups := t.Flag("leave-groups", "Go on although groups with members may skip new records.")
+	if err := t.parse(); err != nil {
 		return err
 	}
-	run := t.rebuild
-	t.readOnly, t.ownPrefix = m.Has(m.dryRun), m.Has(ownPrefix)
-	t.leaveGroups, t.groups = m.Has(leaveGroups), sync.OnceValue(t.readGroups)
-	switch verb := strings.Join(m.Rest, " "); {
-	case verb != "diverged" && (m.Has(save) || m.Has(release)):
-		return errors.New("--save and --release are only for diverged")
-	case verb != "resume" && (m.Has(offsets) || m.Has(epoch)):
-		return errors.New("--offsets and --leader-epoch are only for resume")
-	case verb != "resume" && !m.Has(release) && m.Has(leaveGroups):
-		return errors.New("--leave-groups is only for resume and --release")
-	case verb != "adopt" && (m.Has(topicID) || m.Has(partitions) || m.Has(factor)):
-		return errors.New("--topic-id, --partitions and --replication-factor are only for adopt")
-	case verb == "adopt":
-		a, err := newAdopter(t, topicID, partitions, factor)
-		if err != nil {
-			return err
-		}
-		t.adopts, run = true, a.run
-	case verb == "diverged":
-		dir, err := m.Get(save)
-		if err != nil || (m.Has(save) && dir == "") {
-			return errors.New("name one directory with --save")
-		}
-		t.readOnly = t.readOnly || !m.Has(release)
-		run = func() error { return t.diverged(dir, m.Has(release)) }
-	case verb == "resume":
-		r, err := newResumer(t, offsets, epoch)
-		if err != nil {
-			return err
-		}
-		run = r.run
-	case verb != "rebuild":
-		return errors.New("name one of the commands rebuild, resume, diverged and adopt; --help explains them")
+	t.leaveGroups = t.Has(leaveGroups)
+	r, err := newResumer(t, offsets, epoch)
+	if err != nil {
+		return err
 	}
-	if err := t.openStore(file); err != nil {
+	return t.afterSurvey(r.run)
+}
+
+func (t *tieredTool) divergedCommand() error {
+	t.Is(tool.Reads)
+	save := t.Value("save", "directory", "Download the records into .diverged files below this directory.")
+	release := t.Flag("release", "Stop keeping the records, so that retention deletes them.").Is(tool.Changes)
+	leaveGroups := t.Flag("leave-groups", "With --release: go on although groups with members may skip new records.")
+	if err := t.parse(); err != nil {
+		return err
+	}
+	dir, err := t.Get(save)
+	switch {
+	case err != nil || (t.Has(save) && dir == ""):
+		return errors.New("name one directory with --save")
+	case t.Has(leaveGroups) && !t.Has(release):
+		return errors.New("--leave-groups needs --release")
+	}
+	t.leaveGroups, t.readOnly = t.Has(leaveGroups), t.readOnly || !t.Has(release)
+	return t.afterSurvey(func() error { return t.diverged(dir, t.Has(release)) })
+}
+
+func (t *tieredTool) adoptCommand() error {
+	topicID := t.Value("topic-id", "id", "Of several topics with this name, the one with this id.")
+	partitions := t.Value("partitions", "number", "The number of partitions, if the last ones have no uploads.")
+	factor := t.Value("replication-factor", "number", "The number of replicas. The default is the cluster's.")
+	if err := t.parse(); err != nil {
+		return err
+	}
+	a, err := newAdopter(t, topicID, partitions, factor)
+	if err != nil {
+		return err
+	}
+	t.adopts = true
+	return t.afterSurvey(a.run)
+}
+
+// parse reads the command line, and the options that all commands have.
+func (t *tieredTool) parse() error {
+	if err := t.parseArgs(tieredHelps[t.Command] + tieredExitStatus); err != nil {
+		return err
+	}
+	if len(t.Rest) > 0 {
+		return fmt.Errorf("unexpected argument %q; --help lists the options", t.Rest[0])
+	}
+	t.readOnly, t.ownPrefix = t.Has(t.dryRun), t.Has(t.ownPrefixOption)
+	t.groups = sync.OnceValue(t.readGroups)
+	return t.parseScope(t.topicOption, t.partitionOption, t.leaveOutOption)
+}
+
+// afterSurvey reads the bucket and the cluster, and then calls run.
+func (t *tieredTool) afterSurvey(run func() error) error {
+	if err := t.openStore(t.file); err != nil {
 		return err
 	}
 	defer t.store.Close()

@@ -42,11 +42,11 @@ type undeleter struct {
 }
 
 func undeleteCommand(m *maintenance) error {
-	list := m.Flag("list", "Show the deleted topics that are kept.")
-	topicOption := m.Value("topic", "name", "The deleted topic.")
+	list := m.Flag("list", "Show the deleted topics that are kept.").Is(tool.Reads)
+	topicOption := m.Value("topic", "name", "The deleted topic.").Is(0)
 	idOption := m.Value("topic-id", "id", "Which one, if several topics of that name are kept.")
 	asOption := m.Value("as", "name", "Restore it under this name.")
-	purge := m.Flag("purge", "Erase it now.")
+	purge := m.Flag("purge", "Erase it now.").Is(tool.Changes)
 	m.addChangeOptions("Restore although a partition has no copy that is known to be complete. It then lacks the records that its copy lacks, or starts empty.")
 	if err := m.parseArgs(aboutUndelete); err != nil {
 		return err

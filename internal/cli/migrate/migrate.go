@@ -46,27 +46,21 @@ type command struct {
 func Run(e *tool.Env) int { return realWorld.run(e) }
 
 func (w world) run(e *tool.Env) int {
-	var run func(*command) error
-	if len(e.Args) > 0 {
-		run = map[string]func(*command) error{"check": check, "status": showStatus, "verify": verify, "rollback": rollBack}[e.Args[0]]
-	}
-	if run == nil {
-		e.Errorf("%s", about)
-		return 2
-	}
-	inner := *e
-	inner.Args = e.Args[1:]
-	c := &command{CommandLine: tool.NewCommandLine(&inner), world: w}
+	c := &command{CommandLine: tool.NewCommandLine(e), world: w}
 	defer c.close()
 	c.json = c.Flag("json", "Print JSON.")
-	err := run(c)
+	err := c.Dispatch(about,
+		tool.Command{Name: "check", Summary: "find what would block the migration", Run: func() error { return check(c) }},
+		tool.Command{Name: "status", Summary: "show the current step and the next one", Run: func() error { return showStatus(c) }},
+		tool.Command{Name: "verify", Summary: "compare ZooKeeper with the metadata log", Run: func() error { return verify(c) }},
+		tool.Command{Name: "rollback", Summary: "take the next step back to ZooKeeper", Run: func() error { return rollBack(c) }})
 	if status, ok := errors.AsType[tool.Exit](err); ok || err == nil {
 		return int(status)
 	}
 	if e.Context.Err() != nil {
 		return int(e.Stopped())
 	}
-	e.Errorf("highwater migrate %s: %s", e.Args[0], tool.Printable(err.Error()))
+	e.Errorf("%s: %s", c.Title("migrate"), tool.Printable(err.Error()))
 	return 2
 }
 

@@ -5,7 +5,7 @@ import "testing"
 func TestCommandLine(t *testing.T) {
 	test(t, "mistakes", beforeTree, func(c *cluster) {
 		c.run("", 2, "highwater migrate check FILE")
-		c.run("check", 1, "Changes nothing", "--json")
+		c.run("check --help", 1, "Changes nothing", "--json")
 		c.run("verify FILE other", 2, "name one file")
 		c.run("check /no/such/file", 2, "/no/such/file")
 		c.run("rollback FILE --watch", 2, "--help lists the options")

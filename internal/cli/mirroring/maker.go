@@ -34,7 +34,7 @@ func RunMaker(e *tool.Env) int {
 		"highwater config check explains the file, and highwater mirror status shows the progress."}
 	parser.Add(tool.Arg{Names: []string{"--clusters"}, Meta: "CLUSTER", Many: true, Help: "Run only the flows into these clusters."})
 	parser.Add(tool.Arg{Names: []string{"config"}, Meta: "mm2.properties", Help: "The file that describes the clusters and flows."})
-	args, err := parser.Parse(e.Args, e.Stdout)
+	args, err := parser.Parse(e, e.Args)
 	if err != nil {
 		tool.HandleError(e.Stderr, err)
 		return badArguments

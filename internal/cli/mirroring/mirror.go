@@ -29,24 +29,16 @@ type command struct {
 // RunMirror implements highwater mirror. It returns 0 for success, 1 for a no or a refusal, and 2
 // for an error.
 func RunMirror(e *tool.Env) int {
-	var run func(*command) error
-	if len(e.Args) > 0 {
-		run = map[string]func(*command) error{"status": showStatus, "switch": switchGroups}[e.Args[0]]
-	}
-	if run == nil {
-		e.Errorf("%s", aboutMirror)
-		return 2
-	}
-	inner := *e
-	inner.Args = e.Args[1:]
-	c := &command{CommandLine: tool.NewCommandLine(&inner)}
+	c := &command{CommandLine: tool.NewCommandLine(e)}
 	c.json = c.Flag("json", "Print one JSON object.")
 	c.verbose = c.Flag("verbose", "List every partition.")
-	err := run(c)
+	err := c.Dispatch(aboutMirror,
+		tool.Command{Name: "status", Summary: "show the lag of topics and groups", Run: func() error { return showStatus(c) }},
+		tool.Command{Name: "switch", Summary: "move consumer groups to the other cluster", Run: func() error { return switchGroups(c) }})
 	if status, ok := errors.AsType[tool.Exit](err); ok || err == nil {
 		return int(status)
 	}
-	e.Errorf("highwater mirror %s: %v", e.Args[0], err)
+	e.Errorf("%s: %v", c.Title("mirror"), err)
 	return 2
 }
 

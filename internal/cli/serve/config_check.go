@@ -55,19 +55,30 @@ type checked struct {
 
 // RunConfig implements `highwater config`, which has only one command, check.
 func RunConfig(e *tool.Env) int {
-	var o tool.Options
+	o := tool.NewCommandLine(e)
+	err := o.Dispatch(configUsage, tool.Command{Name: "check", Summary: "explain every key, and find mistakes", Run: func() error { return tool.Exit(checkConfig(o)) }})
+	if status, ok := errors.AsType[tool.Exit](err); ok {
+		return int(status)
+	}
+	e.Errorf("highwater config: %v\n\n%s", err, configUsage)
+	return 2
+}
+
+func checkConfig(o *tool.CommandLine) int {
+	e := o.Env
 	asJSON := o.Flag("json", "Print one JSON object.")
 	strict := o.Flag("strict", "Treat advice and the checklist as mistakes.")
 	remote := o.Flag("remote", "Test the store of tiered storage: try every call that a broker makes, with small objects that are then deleted.")
 	override := o.Value("override", "KEY=VALUE", "Like kafka-server-start's option, applied to every file.")
-	p, err := o.Parse(e.Args)
-	if err != nil || len(p.Rest) < 2 || p.Rest[0] != "check" {
+	err := o.Parse()
+	p := o.Parsed
+	if err != nil || len(p.Rest) == 0 || o.AsksForHelp() {
 		e.Errorf("%s\n", configUsage)
 		o.PrintHelp(e.Stderr)
 		return 2
 	}
 	all := checked{Together: []config.Finding{}, AgentPorts: map[string][]agents.Summary{}, Budgets: map[string]*budgets{}, StoreAccess: map[string]*objstore.Access{}}
-	for _, name := range p.Rest[1:] {
+	for _, name := range p.Rest {
 		r, err := all.explainFile(name, p.All(override))
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)

@@ -22,7 +22,7 @@ import (
 // credentials.
 func RunStorage(e *tool.Env) int {
 	p := storageParser()
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}

@@ -26,7 +26,11 @@ type ArgParser struct {
 	parent *ArgParser
 	name   string
 	help   string
+	marks  Mark
 }
+
+// Is adds marks to the tool or the sub-command.
+func (p *ArgParser) Is(m Mark) *ArgParser { p.marks |= m; return p }
 
 // Arg is one option of an ArgParser.
 type Arg struct {
@@ -40,6 +44,7 @@ type Arg struct {
 	Type     string   // "", "Integer", "Long", "Double": checked by Parse
 	Default  string
 	Version  bool // prints kafka.Release and ends parsing with ErrVersion
+	Is       Mark // the default is the usual marks for its name
 	group    *ArgGroup
 }
 
@@ -53,6 +58,35 @@ type ArgGroup struct {
 type Namespace struct {
 	Command string // the sub-command, "" if there is none
 	values  map[string][]string
+
+	parsers []*ArgParser // the tool's, and that of its sub-command
+	seen    map[*Arg]bool
+	inGroup map[*ArgGroup]*Arg
+	awaits  *Arg // the last argument, if it lacks its value
+}
+
+func newNamespace() *Namespace {
+	return &Namespace{values: map[string][]string{}, seen: map[*Arg]bool{}, inGroup: map[*ArgGroup]*Arg{}}
+}
+
+// line returns n in the form that both parsers share.
+func (n *Namespace) line() *Line {
+	l := &Line{Command: n.Command}
+	if n.awaits != nil {
+		l.Awaits = new(n.awaits.usageOption())
+	}
+	for _, p := range n.parsers {
+		l.marks |= p.marks
+		for _, a := range p.args {
+			l.options = append(l.options, &lineOption{a.long(), a.Is, n.seen[a], n.values[a.long()], func(value string) {
+				n.seen[a], n.values[a.long()] = true, []string{value}
+				if a.group != nil {
+					n.inGroup[a.group] = a
+				}
+			}})
+		}
+	}
+	return l
 }
 
 // ErrHelp is returned by Parse after it printed help. argparse4j then exits with status 0, but a
@@ -73,6 +107,7 @@ func (e *ArgError) Error() string { return e.Text }
 
 // Add adds an option.
 func (p *ArgParser) Add(a Arg) *Arg {
+	a.Is = cmp.Or(a.Is, usualMarks(a.long()))
 	p.args = append(p.args, &a)
 	return &a
 }
@@ -130,20 +165,43 @@ func (n *Namespace) Int64(name string) int64 {
 	return i
 }
 
-// Parse parses args. It returns ErrHelp after printing help to stdout, and ErrVersion after
-// printing the version. Any other error is an *ArgError.
-func (p *ArgParser) Parse(args []string, stdout io.Writer) (*Namespace, error) {
-	n := &Namespace{values: make(map[string][]string)}
-	if err := p.parse(n, args, stdout); err != nil {
-		return nil, err
+// Parse parses args, and adds e's defaults. It returns ErrHelp after printing help, and ErrVersion
+// after printing the version. Any other error is an *ArgError or an Exit.
+func (p *ArgParser) Parse(e *Env, args []string) (*Namespace, error) {
+	n := newNamespace()
+	err := p.parse(n, args)
+	last := len(n.parsers) - 1
+	toComplete := n.parsers
+	switch {
+	case err == nil:
+		if err := e.parsed(n.line()); err != nil {
+			return nil, err
+		}
+	case e.Native:
+		toComplete = nil // the defaults might have given the missing option
+	default:
+		toComplete = n.parsers[:last] // argparse4j checks the tool's options before the command's
 	}
-	return n, nil
+	for _, q := range toComplete {
+		if err := q.complete(n); err != nil {
+			return nil, err
+		}
+	}
+	switch err {
+	case nil:
+		return n, nil
+	case ErrHelp:
+		n.parsers[last].PrintHelp(e.Stdout)
+	case ErrVersion:
+		e.Println(kafka.Release)
+	}
+	return nil, err
 }
 
-func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
+func (p *ArgParser) parse(n *Namespace, args []string) error {
 	fail := func(format string, v ...any) error { return &ArgError{p, fmt.Sprintf(format, v...)} }
-	inGroup := make(map[*ArgGroup]*Arg)
-	seen := make(map[*Arg]bool)
+	n.parsers = append(n.parsers, p)
+	seen, inGroup := n.seen, n.inGroup
 	for i := 0; i < len(args); i++ {
 		word := args[i]
 		if len(word) < 2 || word[0] != '-' || isNegative(word) {
@@ -156,11 +214,8 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 			}
 			for _, s := range p.subs {
 				if s.name == word {
-					if err := p.complete(seen, inGroup, n); err != nil {
-						return err
-					}
 					n.Command = word
-					return s.parse(n, args[i+1:], stdout)
+					return s.parse(n, args[i+1:])
 				}
 			}
 			var names []string
@@ -174,7 +229,6 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 			name, value, inline = strings.Cut(word, "=")
 		}
 		if name == "-h" || name == "--help" {
-			p.PrintHelp(stdout)
 			return ErrHelp
 		}
 		a, err := p.find(name)
@@ -190,7 +244,6 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 			return fail("unrecognized arguments: '%s'", word)
 		}
 		if a.Version {
-			fmt.Fprintln(stdout, kafka.Release)
 			return ErrVersion
 		}
 		seen[a] = true
@@ -218,6 +271,9 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 			}
 		}
 		if len(got) == 0 {
+			if i+1 == len(args) {
+				n.awaits = a
+			}
 			if a.Many {
 				return fail("argument %s: expected at least one argument", strings.Join(a.Names, "/"))
 			}
@@ -236,7 +292,7 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 	if len(p.subs) > 0 || p.nextPositional(seen) != nil {
 		return fail("too few arguments")
 	}
-	return p.complete(seen, inGroup, n)
+	return nil
 }
 
 func (a *Arg) positional() bool { return !strings.HasPrefix(a.Names[0], "-") }
@@ -305,7 +361,8 @@ func (a *Arg) check(v string) string {
 }
 
 // complete checks that all required options are present, and fills in defaults.
-func (p *ArgParser) complete(seen map[*Arg]bool, inGroup map[*ArgGroup]*Arg, n *Namespace) error {
+func (p *ArgParser) complete(n *Namespace) error {
+	seen, inGroup := n.seen, n.inGroup
 	for _, a := range p.args {
 		if a.Required && !seen[a] {
 			return &ArgError{p, fmt.Sprintf("argument %s is required", strings.Join(a.Names, "/"))}
@@ -338,9 +395,12 @@ func (p *ArgParser) PrintError(w io.Writer, text string) {
 // otherwise.
 func HandleError(w io.Writer, err error) int {
 	var a *ArgError
+	var status Exit
 	switch {
 	case errors.Is(err, ErrHelp):
 		return 0
+	case errors.As(err, &status):
+		return int(status)
 	case errors.As(err, &a):
 		a.Parser.PrintError(w, a.Text)
 	default:

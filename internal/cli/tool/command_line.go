@@ -1,6 +1,7 @@
 package tool
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -30,16 +31,61 @@ func NewCommandLine(e *Env) *CommandLine {
 	return a
 }
 
-// Parse parses the command line. Its error is an *OptionError.
-func (a *CommandLine) Parse() error {
-	var err error
-	a.Parsed, err = a.Options.Parse(a.Env.Args)
+// Parse parses the command line, and adds the Env's defaults. Its error is an *OptionError or an
+// Exit.
+func (a *CommandLine) Parse() (err error) {
+	if a.Parsed, err = a.Options.Parse(a.Env.Args); err != nil {
+		return err
+	}
+	return a.Env.parsed(a.line(a.Parsed))
+}
+
+// ParseOrUsage is Parse for a tool that prints its usage below a mistake.
+func (a *CommandLine) ParseOrUsage() error {
+	err := a.Parse()
+	if _, isMistake := errors.AsType[*OptionError](err); isMistake {
+		return a.Usage(err.Error())
+	}
 	return err
 }
+
+// Dispatch runs the sub-command that the first word names. The options that are declared so far
+// belong to all commands, and may come before that word.
+func (a *CommandLine) Dispatch(about string, commands ...Command) (err error) {
+	a.commands = commands
+	if a.Parsed, err = a.Options.Parse(a.Env.Args); err != nil {
+		return fmt.Errorf("%w before the command; --help lists the commands", err)
+	}
+	var names []string
+	for _, c := range commands {
+		if c.Name == a.Command {
+			a.commands, a.command = nil, c.Name
+			return c.Run()
+		}
+		names = append(names, c.Name)
+	}
+	switch err := a.HelpOrVersion(about); err {
+	case nil:
+		return Tersef("name one of the commands %s; --help explains them", strings.Join(names, ", "))
+	case Exit(1):
+		return Exit(2) // in these tools, 1 is an answer such as "not safe"
+	default:
+		return err
+	}
+}
+
+// Title returns "highwater TOOL" or "highwater TOOL COMMAND", for the start of an error message.
+func (a *CommandLine) Title(tool string) string {
+	return strings.TrimSpace("highwater " + tool + " " + a.command)
+}
+
+// JSONFlag adds the option --json. The tool must pass its answer to Env.Result.
+func (a *CommandLine) JSONFlag(help string) *Option { return a.Flag("json", help).Is(JSON) }
 
 // Usage prints message and the list of options to standard error, and returns the error that ends
 // the tool with status 1.
 func (a *CommandLine) Usage(message string) error {
+	a.Env.Failed(message)
 	a.Env.Errorf("%s", message)
 	a.PrintHelp(a.Env.Stderr)
 	return Exit(1)
@@ -47,7 +93,7 @@ func (a *CommandLine) Usage(message string) error {
 
 // HelpOrVersion ends the tool if --help or --version is given, or if there are no arguments at all.
 func (a *CommandLine) HelpOrVersion(about string) error {
-	if len(a.Env.Args) == 0 || a.Has(a.help) {
+	if a.IsEmpty() || a.Has(a.help) {
 		return a.Usage(about)
 	}
 	if a.Has(a.version) {
@@ -56,6 +102,12 @@ func (a *CommandLine) HelpOrVersion(about string) error {
 	}
 	return nil
 }
+
+// AsksForHelp reports whether --help or --version is given.
+func (a *CommandLine) AsksForHelp() bool { return a.Has(a.help) || a.Has(a.version) }
+
+// IsEmpty reports whether there are no arguments, not even from the defaults.
+func (a *CommandLine) IsEmpty() bool { return len(a.Env.Args) == 0 && len(a.Order) == 0 }
 
 // ParseOrHelp calls Parse, HelpOrVersion and Require, as most of Kafka's tools do.
 func (a *CommandLine) ParseOrHelp(about string, required ...*Option) error {
@@ -162,7 +214,7 @@ func (a *CommandLine) CountGiven(options ...*Option) (n int) {
 const LocalBroker = "localhost:9092"
 
 // These variables hold the defaults of --bootstrap-server and --command-config. Package cli adds
-// them to a tool's arguments.
+// them to a tool's Line.
 const (
 	ServersVariable = "HIGHWATER_BOOTSTRAP_SERVER"
 	ConfigVariable  = "HIGHWATER_COMMAND_CONFIG"
@@ -187,12 +239,4 @@ func AdminOf(e *Env, config, servers, controllers string) (*client.Admin, error)
 		props = client.SetProperty(props, "bootstrap.servers", servers)
 	}
 	return e.NewAdmin(props)
-}
-
-// Command returns the first argument. For highwater help TOOL COMMAND, that is the command.
-func (a *CommandLine) Command() string {
-	if len(a.Env.Args) == 0 {
-		return ""
-	}
-	return a.Env.Args[0]
 }

@@ -8,7 +8,9 @@
 // SIGINT and SIGTERM.
 //
 // There are two option parsers, because Kafka uses two: Options behaves like joptsimple, and
-// ArgParser like argparse4j. CommandLine adds the usual checks to Options.
+// ArgParser like argparse4j. CommandLine adds the usual checks to Options. A tool declares its
+// options once, with the marks in line.go. Help, defaults, completion and the run all use that
+// declaration and that parser.
 //
-// The package has no goroutines. Start reading at env.go, then errors.go.
+// The package has no goroutines. Start reading at env.go, then line.go and outcome.go.
 package tool

@@ -33,18 +33,29 @@ type Env struct {
 	WatchOutput func(gone func())
 	// Local keeps the tool on the cluster that it names, even if that is a standby.
 	Local bool
+	// Native is set if the tool was called as highwater NAME, and so need not hide a failure as
+	// Kafka's tool does. See Failf.
+	Native bool
+	// Defaults may add to the command line when it has been parsed. Its error is an Exit.
+	Defaults func(*Env, *Line) error
+	// DefaultFile is the client file that Defaults has added, or "". See ReadProperties.
+	DefaultFile string
 
 	// Hint explains why the tool has failed if Kafka's message doesn't. See Run.
 	Hint string
+
+	outcome *outcome // nil outside Run
 }
 
-// Run runs a tool. Its hint is printed as a log line, so scripts still find Kafka's exact message.
-func (e *Env) Run(tool func(*Env) int) int {
-	status := tool(e)
-	if e.Hint != "" {
-		e.Log().Line("WARN", "highwater", e.Hint)
+// parsed is called by both parsers when they have read the arguments. Its error is an Exit.
+func (e *Env) parsed(l *Line) error {
+	if l.Has(JSON) {
+		e.beginJSON()
 	}
-	return status
+	if e.Defaults == nil {
+		return nil
+	}
+	return e.Defaults(e, l)
 }
 
 // BecomeService is Stoppable for a command that runs unattended. From then on, the command survives

@@ -21,7 +21,19 @@ type Options struct {
 	TakesNumbers bool
 	Declared     []*Option
 	byName       map[string]*Option
+	marks        Mark
+	commands     []Command // until one is chosen
+	command      string    // the chosen one
 }
+
+// Command is a sub-command of a tool that uses Options. See CommandLine.Dispatch.
+type Command struct {
+	Name, Summary string
+	Run           func() error // adds the command's own options, parses, and does the work
+}
+
+// Is adds marks to the tool or to its sub-command.
+func (o *Options) Is(m Mark) { o.marks |= m }
 
 // Option is one option of a parser.
 type Option struct {
@@ -32,6 +44,7 @@ type Option struct {
 	defaults []string
 	split    bool // each value is a comma-separated list
 	hidden   bool
+	marks    Mark
 }
 
 type argMode int
@@ -58,6 +71,7 @@ func (o *Options) add(name, arg, help string, mode argMode) *Option {
 		o.byName = make(map[string]*Option)
 	}
 	opt := &Option{Names: strings.Split(name, "|"), Help: help, Arg: arg, needs: mode}
+	opt.marks = usualMarks(opt.dashed(0))
 	o.Declared = append(o.Declared, opt)
 	for _, n := range opt.Names {
 		o.byName[n] = opt
@@ -67,6 +81,11 @@ func (o *Options) add(name, arg, help string, mode argMode) *Option {
 
 // Default sets the values of an option that isn't given.
 func (p *Option) Default(values ...string) *Option { p.defaults = values; return p }
+
+// Is sets the option's marks, in place of the usual ones for its name.
+func (p *Option) Is(m Mark) *Option { p.marks = m; return p }
+
+func (p *Option) dashed(i int) string { return "--"[:min(len(p.Names[i]), 2)] + p.Names[i] }
 
 // Split makes each value a comma-separated list.
 func (p *Option) Split() *Option { p.split = true; return p }
@@ -91,15 +110,22 @@ func (e *OptionError) Line() string { return "joptsimple." + e.Class + ": " + e.
 
 // Parsed is a parsed command line.
 type Parsed struct {
-	values map[*Option][]string
-	seen   map[*Option]bool
-	Order  []*Option // one entry for each occurrence of an option
-	Rest   []string  // arguments that don't belong to an option
+	Command string  // the sub-command, or ""
+	awaits  *Option // the last argument, if it lacks its value
+	values  map[*Option][]string
+	seen    map[*Option]bool
+	Order   []*Option // one entry for each occurrence of an option
+	Rest    []string  // arguments that don't belong to an option
 }
 
-// Parse parses args. Its error is an *OptionError.
+// Parse parses args. Its error is an *OptionError, and the result then has what came before it.
+// While no sub-command is chosen, it stops at that word, because the later options are unknown.
 func (o *Options) Parse(args []string) (*Parsed, error) {
 	p := &Parsed{values: make(map[*Option][]string), seen: make(map[*Option]bool)}
+	return p, o.parse(p, args)
+}
+
+func (o *Options) parse(p *Parsed, args []string) error {
 	for i := 0; i < len(args); i++ {
 		a := args[i]
 		if a == "--" {
@@ -107,7 +133,15 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 			break
 		}
 		if !looksLikeOption(a) {
-			p.Rest = append(p.Rest, a)
+			switch {
+			case o.commands != nil:
+				p.Command = a
+				return nil
+			case p.Command != o.command:
+				p.Command = a
+			default:
+				p.Rest = append(p.Rest, a)
+			}
 			continue
 		}
 		long := strings.HasPrefix(a, "--")
@@ -115,21 +149,24 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 		opt, ok := o.find(name)
 		if !ok {
 			if !long { // -xyz means several one-letter options, of which the first is unknown
-				return nil, unrecognized(string([]rune(name)[:1]))
+				return unrecognized(string([]rune(name)[:1]))
 			}
-			return nil, unrecognized(name)
+			return unrecognized(name)
 		}
 		p.seen[opt] = true
 		p.Order = append(p.Order, opt)
 		switch {
 		case opt.needs == noArg && ((inline && !isOneOf(value, yesWords)) || (i+1 < len(args) && o.meansNo(args[i+1]))):
-			return nil, &OptionError{"OptionArgumentConversionException", fmt.Sprintf("--%s takes no value, so leave it out to turn it off", name)}
+			return &OptionError{"OptionArgumentConversionException", fmt.Sprintf("--%s takes no value, so leave it out to turn it off", name)}
 		case opt.needs == noArg:
 		case inline:
 			p.values[opt] = append(p.values[opt], value)
 		case opt.needs == requiredArg:
+			if i+1 == len(args) {
+				p.awaits = opt
+			}
 			if i+1 == len(args) || isDryRunOption(args[i+1]) {
-				return nil, &OptionError{"OptionMissingRequiredArgumentException", fmt.Sprintf("Option %s requires an argument", opt.Names[0])}
+				return &OptionError{"OptionMissingRequiredArgumentException", fmt.Sprintf("Option %s requires an argument", opt.Names[0])}
 			}
 			i++
 			p.values[opt] = append(p.values[opt], args[i])
@@ -139,9 +176,23 @@ func (o *Options) Parse(args []string) (*Parsed, error) {
 		}
 	}
 	if i := slices.IndexFunc(p.Rest, meansDryRun); i >= 0 {
-		return nil, unrecognized(p.Rest[i])
+		return unrecognized(p.Rest[i])
 	}
-	return p, nil
+	return nil
+}
+
+// line returns p in the form that both parsers share.
+func (o *Options) line(p *Parsed) *Line {
+	l := &Line{Command: p.Command, Words: p.Rest, marks: o.marks}
+	if p.awaits != nil {
+		l.Awaits = new(p.awaits.usage())
+	}
+	for _, opt := range o.Declared {
+		l.options = append(l.options, &lineOption{opt.dashed(0), opt.marks, p.seen[opt], p.values[opt], func(value string) {
+			p.seen[opt], p.values[opt], p.Order = true, []string{value}, append(p.Order, opt)
+		}})
+	}
+	return l
 }
 
 // A user may take a flag for an option with a value, as in --execute=true or --execute false.

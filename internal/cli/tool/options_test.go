@@ -110,7 +110,7 @@ func TestArgParser(t *testing.T) {
 		s.Group(false, Arg{Names: []string{"--one", "-1"}}, Arg{Names: []string{"--two", "-2"}, Meta: "T"})
 		p.Sub("info", "").Group(true, Arg{Names: []string{"--left"}}, Arg{Names: []string{"--right"}})
 		var out strings.Builder
-		n, err := p.Parse(strings.Fields(line), &out)
+		n, err := p.Parse(&Env{Stdout: &out}, strings.Fields(line))
 		got := ""
 		switch {
 		case errors.Is(err, ErrHelp):

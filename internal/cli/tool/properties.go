@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/client"
@@ -34,10 +35,14 @@ func inFileOrder(p *config.Properties) (out []client.Property) {
 }
 
 // ReadProperties is like the function of that name, but adds a hint to errors whose text is only
-// the file's name.
+// the file's name. It leaves out the group.id of the default file, because a look at a topic would
+// otherwise move that group's offsets.
 func (e *Env) ReadProperties(path string) ([]client.Property, error) {
 	props, err := ReadProperties(path)
 	e.hintAt(path, err)
+	if path == e.DefaultFile {
+		props = slices.DeleteFunc(props, func(p client.Property) bool { return p.Key == "group.id" })
+	}
 	return props, err
 }
 

@@ -38,6 +38,7 @@ func RunConsoleConsumer(e *tool.Env) int {
 }
 
 func (c *consoleConsumer) options() {
+	c.Is(tool.Reads | tool.MayJoin)
 	c.commonOptions()
 	c.include = c.Value("include", "Java regex (String)", "A regular expression for topics to read.")
 	c.partition = c.Value("partition", "partition", "The partition to read. --offset selects where to start.")
@@ -77,8 +78,8 @@ type consoleOptions struct {
 
 func (c *consoleConsumer) check() (*consoleOptions, error) {
 	c.options()
-	if err := c.Parse(); err != nil {
-		return nil, c.Usage(err.Error())
+	if err := c.ParseOrUsage(); err != nil {
+		return nil, err
 	}
 	if err := c.HelpOrVersion("This tool helps to read data from Kafka topics and outputs it to standard output."); err != nil {
 		return nil, err

@@ -208,8 +208,8 @@ func consoleProducer(e *tool.Env) error {
 	commandProperty := a.Value("command-property", "producer_prop", "A producer property, key=value.")
 	producerConfig := a.Value("producer.config", "config file", "(DEPRECATED) use --command-config.")
 	commandConfig := a.Value("command-config", "config file", "A file with producer properties.")
-	if err := a.Parse(); err != nil {
-		return a.Usage(err.Error())
+	if err := a.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := a.HelpOrVersion("This tool helps to read data from standard input and publish it to Kafka."); err != nil {
 		return err

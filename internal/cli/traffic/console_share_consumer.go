@@ -39,8 +39,8 @@ func (c *consoleShareConsumer) options() {
 
 func (c *consoleShareConsumer) check() (*consoleOptions, error) {
 	c.options()
-	if err := c.Parse(); err != nil {
-		return nil, c.Usage(err.Error())
+	if err := c.ParseOrUsage(); err != nil {
+		return nil, err
 	}
 	if err := c.HelpOrVersion("This tool helps to read data from Kafka topics using share groups and outputs it to standard output."); err != nil {
 		return nil, err

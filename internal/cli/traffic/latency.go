@@ -78,8 +78,8 @@ func (t *latencyTest) check() (s latencySizes, err error) {
 		return s, err
 	}
 	t.options()
-	if err := t.Parse(); err != nil {
-		return s, t.Usage(err.Error())
+	if err := t.ParseOrUsage(); err != nil {
+		return s, err
 	}
 	if err := t.HelpOrVersion("This tool measures end-to-end latency in Kafka by sending messages and timing their reception."); err != nil {
 		return s, err

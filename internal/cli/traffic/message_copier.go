@@ -24,7 +24,7 @@ import (
 // copied exactly once despite failures.
 func RunMessageCopier(e *tool.Env) int {
 	return tool.Run(func() error {
-		n, err := messageCopierArgs().Parse(e.Args, e.Stdout)
+		n, err := messageCopierArgs().Parse(e, e.Args)
 		if errors.Is(err, tool.ErrHelp) {
 			return tool.Exit(1) // like Kafka's tool
 		}
@@ -55,7 +55,7 @@ func messageCopierArgs() *tool.ArgParser {
 	p.Add(tool.Arg{Names: []string{"--input-topic"}, Meta: "INPUT-TOPIC", Required: true, Help: "The topic to read."})
 	p.Add(tool.Arg{Names: []string{"--input-partition"}, Meta: "INPUT-PARTITION", Type: "Integer", Required: true, Help: "The partition to read; not used with --group-mode."})
 	p.Add(tool.Arg{Names: []string{"--output-topic"}, Meta: "OUTPUT-TOPIC", Required: true, Help: "The topic to write to. Records keep their partition numbers."})
-	p.Add(tool.Arg{Names: []string{"--broker-list"}, Meta: "HOST1:PORT1[,HOST2:PORT2[...]]", Required: true, Help: "The servers to connect to."})
+	p.Add(tool.Arg{Names: []string{"--broker-list"}, Is: tool.Servers, Meta: "HOST1:PORT1[,HOST2:PORT2[...]]", Required: true, Help: "The servers to connect to."})
 	p.Add(tool.Arg{Names: []string{"--max-messages"}, Meta: "MAX-MESSAGES", Type: "Integer", Default: "-1", Help: "The maximum number of records to copy. The tool stops at the log end offset that the partition had at the start."})
 	p.Add(tool.Arg{Names: []string{"--consumer-group"}, Meta: "CONSUMER-GROUP", Default: "-1", Help: "The group whose offsets are committed."})
 	p.Add(tool.Arg{Names: []string{"--transaction-size"}, Meta: "TRANSACTION-SIZE", Type: "Integer", Default: "200", Help: "The maximum number of records per transaction."})

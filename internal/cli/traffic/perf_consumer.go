@@ -65,8 +65,8 @@ func (t *consumerPerf) commonOptions() {
 
 func (t *consumerPerf) check() error {
 	t.options()
-	if err := t.Parse(); err != nil {
-		return t.Usage(err.Error())
+	if err := t.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := t.HelpOrVersion("This tool is used to verify the consumer performance."); err != nil {
 		return err

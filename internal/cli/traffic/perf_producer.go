@@ -28,7 +28,7 @@ func RunProducerPerf(e *tool.Env) int {
 		p.PrintHelp(e.Stdout)
 		return 0
 	}
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if err == nil {
 		var t *producerPerf
 		if t, err = newProducerPerf(e, p, n); err == nil {
@@ -41,7 +41,7 @@ func RunProducerPerf(e *tool.Env) int {
 	switch {
 	case errors.Is(err, tool.ErrHelp):
 		return 1 // like Kafka's tool, which treats help as an error
-	case errors.As(err, &a):
+	case errors.As(err, &a), errors.As(err, new(tool.Exit)):
 		return tool.HandleError(e.Stderr, err)
 	}
 	e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err))
@@ -51,6 +51,7 @@ func RunProducerPerf(e *tool.Env) int {
 
 func producerPerfArgs() *tool.ArgParser {
 	p := &tool.ArgParser{Prog: "kafka-producer-perf-test", Description: "Measures the performance of a producer. A transactional id (as an option, as a property or in a file) or --transaction-duration-ms enables transactions."}
+	p.Is(tool.ServersInFile)
 	p.Add(tool.Arg{Names: []string{"--bootstrap-server"}, Meta: "BOOTSTRAP-SERVER", Help: "The servers to connect to; takes precedence over bootstrap.servers in properties."})
 	p.Add(tool.Arg{Names: []string{"--topic"}, Meta: "TOPIC", Required: true, Help: "The topic to produce to."})
 	p.Add(tool.Arg{Names: []string{"--num-records"}, Meta: "NUM-RECORDS", Type: "Long", Required: true, Help: "The number of records to send."})

@@ -47,8 +47,8 @@ func (t *shareConsumerPerf) check() error {
 	t.fetchSize = t.Value("fetch-size", "size", "The maximum number of bytes to fetch in one request.").Default("1048576")
 	t.threads = t.Value("threads", "count", "How many members share the load.").Default("1")
 	t.memberStats = t.Flag("show-consumer-stats", "Also print the statistics of each member.")
-	if err := t.Parse(); err != nil {
-		return t.Usage(err.Error())
+	if err := t.ParseOrUsage(); err != nil {
+		return err
 	}
 	if err := t.HelpOrVersion("This tool is used to verify the share consumer performance."); err != nil {
 		return err

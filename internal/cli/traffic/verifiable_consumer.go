@@ -29,7 +29,7 @@ func runVerifiable(e *tool.Env, p *tool.ArgParser, run func(*tool.Env, *tool.Arg
 		return 0
 	}
 	return tool.Run(func() error {
-		n, err := p.Parse(e.Args, e.Stdout)
+		n, err := p.Parse(e, e.Args)
 		if errors.Is(err, tool.ErrHelp) {
 			return tool.Exit(1) // like Kafka's tool
 		}

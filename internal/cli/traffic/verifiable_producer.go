@@ -23,7 +23,7 @@ func RunVerifiableProducer(e *tool.Env) int {
 		p.PrintHelp(e.Stdout)
 		return 0
 	}
-	n, err := p.Parse(e.Args, e.Stdout)
+	n, err := p.Parse(e, e.Args)
 	if err == nil {
 		err = verifiableProduce(e, p, n)
 	}
@@ -33,7 +33,7 @@ func RunVerifiableProducer(e *tool.Env) int {
 		return 0
 	case errors.Is(err, tool.ErrHelp):
 		return 1 // like Kafka's tool
-	case errors.As(err, &a):
+	case errors.As(err, &a), errors.As(err, new(tool.Exit)):
 		return tool.HandleError(e.Stderr, err)
 	}
 	e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err))
@@ -43,6 +43,7 @@ func RunVerifiableProducer(e *tool.Env) int {
 
 func verifiableProducerArgs() *tool.ArgParser {
 	p := &tool.ArgParser{Prog: "verifiable-producer", Description: "Sends increasing numbers to a topic and prints the results as JSON."}
+	p.Is(tool.FileWins)
 	p.Add(tool.Arg{Names: []string{"--topic"}, Meta: "TOPIC", Required: true, Help: "The topic to produce to."})
 	p.Group(true, tool.Arg{Names: []string{"--bootstrap-server"}, Meta: "HOST1:PORT1[,HOST2:PORT2[...]]", Help: "The servers to connect to."})
 	p.Add(tool.Arg{Names: []string{"--max-messages"}, Meta: "MAX-MESSAGES", Type: "Integer", Default: "-1", Help: "The number of records; -1 means until the process is stopped."})
