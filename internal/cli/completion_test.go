@@ -1,12 +1,17 @@
 package cli
 
 import (
+	"net"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // complete returns the words that may replace the last one of a line.
@@ -23,7 +28,48 @@ func complete(t *testing.T, line string) (words []string) {
 	return words
 }
 
+func TestCompletionOfNames(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("orders")
+	v.Create("clicks")
+	for _, group := range []string{"shop", "s$(reboot)", "s;x", "s x", "s\nx", "s\x1b[2J", "s`x`", "s:x"} {
+		v.Expect("NEW-OFFSET", lookup("consumer-groups").Run, "--reset-offsets", "--group", group, "--topic", "orders", "--to-earliest", "--execute")
+	}
+	defer func(d time.Duration) { namesLimit = d }(namesLimit)
+	namesLimit = wait.Patience
+	t.Setenv(tool.ServersVariable, v.Addr)
+	t.Setenv(tool.ConfigVariable, "")
+	f := func(line, want string) {
+		t.Helper()
+		if got := strings.Join(complete(t, line), " "); got != want {
+			t.Errorf("%q completes to %q, want %q", line, got, want)
+		}
+	}
+	f("highwater topics --describe --topic ", "__consumer_offsets clicks orders")
+	f("highwater consumer-groups --describe --group ", "shop")
+	f("highwater lag --group s", "shop")
+	f("highwater transactions describe-producers --topic o", "orders")
+	f("highwater tiered resume --topic c", "clicks")
+	f("highwater configs --entity-type topics --entity-name o", "orders")
+	f("highwater configs --entity-type users --entity-name o", "")
+	f("highwater undelete --topic o", "")
+	f("highwater topics --config --topic o", "")
+	// These would not use the default servers.
+	f("kafka-topics.sh --describe --topic o", "")
+	f("highwater topics --bootstrap-server "+v.Addr+" --topic o", "")
+
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	namesLimit = 10 * time.Millisecond
+	t.Setenv(tool.ServersVariable, silent.Addr().String())
+	f("highwater topics --topic ", "")
+}
+
 func TestCompletion(t *testing.T) {
+	t.Setenv(tool.ServersVariable, "")
 	f := func(line, want string) {
 		t.Helper()
 		if got := strings.Join(complete(t, line), " "); got != want {
@@ -46,6 +92,8 @@ func TestCompletion(t *testing.T) {
 	f("highwater config check --s", "--strict")
 	f("highwater mirror s", "status switch")
 	f("highwater mirror switch --fr", "--from")
+	f("highwater standby --verbose status --f", "")
+	f("highwater standby --verbose promote --l", "--leave-out")
 	f("highwater migrate r", "rollback")
 	f("highwater safe re", "reassign remove-controller")
 	f("highwater completion ", "bash zsh fish")

@@ -349,6 +349,31 @@ func TestDefaultFile(t *testing.T) {
 	m.fails("highwater topics --create --topic e", 1, "--bootstrap-server must be specified")
 }
 
+func TestGroupOfDefaultFileIsIgnored(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("orders")
+	file := tooltest.WriteIn(t, t.TempDir(), "shop", "group.id=shop\ngroup.protocol=consumer\nauto.offset.reset=earliest\n")
+	m := terminal{t: t, servers: v.Addr, file: file, input: "hello\n"}
+	m.succeeds("highwater console-producer --topic orders --sync", "", using("cluster "+eastID, v.Addr))
+	const consume, processed = "highwater console-consumer --topic orders --max-messages 1", "Processed a total of 1 messages\n"
+	m.succeeds(consume, "hello", processed) // with the file's other keys
+	m.succeeds(consume+" --partition 0 --offset 0", "hello", processed)
+	m.fails("highwater consumer-groups --describe --group shop", 1, "not found")
+	m.succeeds(consume+" --command-config "+file, "hello", using("cluster "+eastID, v.Addr)+processed)
+	m.succeeds("highwater consumer-groups --list", "shop", "")
+}
+
+// The status depends on the name, even if the binary is called highwater.
+func TestNamesDecideTheStatus(t *testing.T) {
+	m := terminal{t: t}
+	for name, status := range map[string]int{
+		"highwater consumer-groups": 1, "kafka-consumer-groups.sh": 0, "highwater kafka-consumer-groups": 0,
+		"highwater run-class kafka.admin.ConsumerGroupCommand": 0,
+	} {
+		m.fails(name+" --validate-regex (", status, "is invalid")
+	}
+}
+
 func TestDefaultsAreMentioned(t *testing.T) {
 	m := terminal{t: t}
 	for _, name := range []string{tool.ServersVariable, tool.ConfigVariable} {

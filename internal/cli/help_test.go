@@ -88,6 +88,16 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+// A sub-command takes only its own options.
+func TestOptionsOfOtherCommands(t *testing.T) {
+	for _, line := range []string{"tiered rebuild --release", "tiered diverged --offsets all", "standby switch --leave-out a", "standby status --yes", "standby --source a:1 follow"} {
+		words := strings.Fields(line)
+		if status, _, errs := tooltest.Call(t, lookup(words[0]).Run, words[1:]...); status != 2 || !strings.Contains(errs, "not a recognized option") {
+			t.Errorf("%s ended with %d: %s", line, status, errs)
+		}
+	}
+}
+
 func TestVersions(t *testing.T) {
 	for _, line := range []string{"version", "--version", "doctor --version", "dev --version", "mirror status --version"} {
 		if out := highwater(t, line); !strings.Contains(out, tool.Version) {

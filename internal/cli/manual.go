@@ -27,7 +27,8 @@ highwater \- a server for Apache Kafka's clients, and Kafka's command-line tools
 .SH DESCRIPTION
 One binary contains a node that is compatible with Apache Kafka %s, Kafka's tools and some of its own.
 It selects the tool by the name under which it was called, or else by its first argument.
-Kafka's tools have Kafka's options, output and exit status.
+Under Kafka's names, the tools have Kafka's options, output and exit status.
+Under the name highwater, errors go to standard error, and the status after an error is never 0.
 .B highwater help
 .I tool
 prints the options of one tool.

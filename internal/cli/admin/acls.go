@@ -69,8 +69,10 @@ func aclLines(entries []aclEntry) string {
 func RunACLs(e *tool.Env) int {
 	t := &aclsTool{aclOptions: aclOptions{CommandLine: tool.NewCommandLine(e)}}
 	return tool.Run(t.run, func(err error) {
-		e.Printf("Error while executing ACL command: %s\n", err.Error())
-		tool.PrintTrace(&tool.Env{Stderr: e.Stdout}, err)
+		e.Failf("Error while executing ACL command: %s\n", err.Error())
+		var trace strings.Builder
+		tool.PrintTrace(&tool.Env{Stderr: &trace}, err)
+		e.Warnf("%s", trace.String())
 	})
 }
 

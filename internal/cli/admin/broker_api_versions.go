@@ -89,7 +89,7 @@ func brokerAPIVersions(e *tool.Env) error {
 		dialer := net.Dialer{Timeout: ad.Config.Duration("socket.connection.setup.timeout.ms")}
 		c, err := dialer.DialContext(e.Context, "tcp", addr)
 		if err != nil {
-			e.Printf("%s -> ERROR: org.apache.kafka.common.errors.DisconnectException: %v\n", node, err)
+			e.Failf("%s -> ERROR: org.apache.kafka.common.errors.DisconnectException: %v\n", node, err)
 			continue
 		}
 		c.Close()
@@ -107,7 +107,7 @@ func printNodeAPIs(e *tool.Env, a *client.Admin, known []clientAPI, node string,
 		err = client.ErrorOf(client.CodeError(r.(*kmsg.ApiVersionsResponse).ErrorCode, nil))
 	}
 	if err != nil {
-		e.Printf("%s -> ERROR: %s\n", node, client.JavaLine(err))
+		e.Failf("%s -> ERROR: %s\n", node, client.JavaLine(err))
 		return
 	}
 	e.Printf("%s -> (\n\t%s\n)\n", node, strings.Join(apiLines(known, r.(*kmsg.ApiVersionsResponse)), ",\n\t"))

@@ -58,7 +58,7 @@ func (t *clientMetricsTool) run() error {
 		err = client.Cause(t.act())
 	}
 	if err != nil {
-		t.Env.Println("Error while executing client metrics command : " + err.Error())
+		t.Env.Failf("Error while executing client metrics command : %s\n", err.Error())
 		return tool.Exit(1)
 	}
 	return nil
@@ -116,7 +116,7 @@ func (t *clientMetricsTool) act() error {
 		t.Env.Println(strings.Join(names, "\n"))
 		return nil
 	case t.Has(t.name) && !slices.Contains(names, name):
-		t.Env.Printf("The client metric resource %s doesn't exist and doesn't have dynamic config.\n", name)
+		t.Env.Failf("The client metric resource %s doesn't exist and doesn't have dynamic config.\n", name)
 		return nil
 	case t.Has(t.name):
 		names = []string{name}

@@ -32,7 +32,7 @@ func exitStatus(e *tool.Env, err error) int {
 	if err == nil {
 		return 0
 	}
-	e.Errorf("%s", err.Error())
+	e.FailLine("%s", err.Error())
 	var t tool.Terse
 	if !errors.As(err, &t) {
 		tool.PrintTrace(e, err)
@@ -68,7 +68,7 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 	}
 	path := n.Get("command-config")
 	if n.Has("config") {
-		e.Println("Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		e.Warnf("Option --config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		path = n.Get("config")
 	}
 	a, err := tool.AdminOf(e, path, n.Get("bootstrap-server"), n.Get("bootstrap-controller"))
@@ -83,7 +83,7 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 			return client.ExecutionError(err)
 		}
 		if r.ClusterID == "" {
-			e.Println("No cluster ID found. The Kafka version is probably too old.")
+			e.Failf("No cluster ID found. The Kafka version is probably too old.\n")
 			return nil
 		}
 		e.Printf("Cluster ID: %s\n", r.ClusterID)
@@ -133,7 +133,7 @@ func unregistered(e *tool.Env, err error, what, api string, id int32) error {
 	case err == nil:
 		e.Printf("%s %d is no longer registered.\n", what, id)
 	case client.IsException(err, client.UnsupportedVersionException):
-		e.Printf("The target cluster does not support the %s unregistration API.\n", api)
+		e.Failf("The target cluster does not support the %s unregistration API.\n", api)
 	default:
 		return client.ExecutionError(err)
 	}

@@ -58,6 +58,7 @@ func RunConfigs(e *tool.Env) int {
 				terse = true
 			}
 		}
+		e.Failed(err.Error())
 		if terse {
 			e.Errorf("%s", err.Error())
 			return

@@ -38,7 +38,7 @@ func (t *configsTool) describeResource(kind string) error {
 				return err
 			}
 			if !ok {
-				t.Env.Printf("The %s '%s' doesn't exist and doesn't have dynamic config.\n", strings.TrimSuffix(kind, "s"), name)
+				t.Env.Failf("The %s '%s' doesn't exist and doesn't have dynamic config.\n", strings.TrimSuffix(kind, "s"), name)
 				return nil
 			}
 		}
@@ -315,7 +315,7 @@ func (t *configsTool) describeScram() error {
 			continue
 		}
 		if err := client.CodeError(u.ErrorCode, u.ErrorMessage); err != nil {
-			t.Env.Printf("Error retrieving SCRAM credential configs for user-principal '%s': ExecutionException: %s\n", u.User, err.Line())
+			t.Env.Failf("Error retrieving SCRAM credential configs for user-principal '%s': ExecutionException: %s\n", u.User, err.Line())
 			continue
 		}
 		var list []string

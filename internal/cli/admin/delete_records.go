@@ -65,7 +65,7 @@ func deleteRecords(e *tool.Env) error {
 	e.Flush()
 	report := func(k kafka.TopicPartition, r deletedBefore) {
 		if r.err != nil {
-			e.Printf("partition: %s\terror: %s\n", k, r.err.Line())
+			e.Failf("partition: %s\terror: %s\n", k, r.err.Line())
 		} else {
 			e.Printf("partition: %s\tlow_watermark: %d\n", k, r.low)
 		}

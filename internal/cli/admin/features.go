@@ -175,7 +175,7 @@ func changeFeatures(e *tool.Env, a *client.Admin, n *tool.Namespace, verb string
 		}
 	}
 	if n.Has("metadata") {
-		e.Println(" `metadata` flag is deprecated and may be removed in a future release.")
+		e.Warnf(" `metadata` flag is deprecated and may be removed in a future release.\n")
 		v, err := tool.ParseVersion(n.Get("metadata"), true)
 		if err != nil {
 			return err
@@ -233,7 +233,7 @@ func updateFeatures(e *tool.Env, a *client.Admin, verb string, updates []metadat
 			if verb == "disable" {
 				what = "disable " + u.Name
 			}
-			e.Printf("%s%s. %s\n", could, what, why.Error())
+			e.Failf("%s%s. %s\n", could, what, why.Error())
 		default:
 			was, what := "was", fmt.Sprintf("%sd to %d.", verb, u.Level)
 			if dryRun {

@@ -16,6 +16,7 @@ import (
 // RunGetOffsets implements kafka-get-offsets.
 func RunGetOffsets(e *tool.Env) int {
 	return tool.Run(func() error { return getOffsets(e) }, func(err error) {
+		e.Failed(err.Error())
 		e.Errorf("Error occurred: %s", err.Error())
 		var t tool.Terse
 		var o *tool.OptionError
@@ -102,7 +103,7 @@ func getOffsets(e *tool.Env) error {
 	for _, k := range want {
 		switch r := results[k]; {
 		case r.Err != nil:
-			e.Errorf("Skip getting offsets for topic-partition %s due to error: %s", k, client.ExecutionError(r.Err).Text)
+			e.FailLine("Skip getting offsets for topic-partition %s due to error: %s", k, client.ExecutionError(r.Err).Text)
 		case r.Offset >= 0:
 			e.Printf("%s:%d:%d\n", k.Topic, k.Partition, r.Offset)
 		}

@@ -108,7 +108,7 @@ func leaderElection(e *tool.Env) error {
 		return err
 	}
 	if a.Has(oldConfig) {
-		e.Println("Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		e.Warnf("Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		config = oldConfig
 	}
 	props, err := a.BootstrapProps(config, "bootstrap.servers", servers)
@@ -210,7 +210,7 @@ func electLeaders(a *client.Admin, e *tool.Env, kind string, unclean *uncleanEle
 	if err != nil {
 		for class, text := range map[string]string{"TimeoutException": "Timeout waiting for election results", "ClusterAuthorizationException": "Not authorized to perform leader election"} {
 			if client.IsException(err, class) {
-				e.Println(text)
+				e.Failf("%s\n", text)
 				return adminFailed("%s", text)
 			}
 		}
@@ -245,7 +245,7 @@ func electLeaders(a *client.Admin, e *tool.Env, kind string, unclean *uncleanEle
 		e.Printf("Valid replica already elected for partitions %s\n", strings.Join(kept, ", "))
 	}
 	for _, s := range failed {
-		e.Printf("Error completing leader election (%s) for partition: %s\n", kind, s)
+		e.Failf("Error completing leader election (%s) for partition: %s\n", kind, s)
 	}
 	if unclean != nil {
 		unclean.finish(r.(*kmsg.ElectLeadersResponse))

@@ -134,7 +134,7 @@ func (u *uncleanElection) finish(resp *kmsg.ElectLeadersResponse) {
 		}
 	}
 	if len(left) > 0 {
-		u.e.Errorf("read_committed consumers may be stuck. Run this command again with these partitions named, or run highwater doctor, which says how to end a transaction.")
+		u.e.FailLine("read_committed consumers may be stuck. Run this command again with these partitions named, or run highwater doctor, which says how to end a transaction.")
 	}
 }
 

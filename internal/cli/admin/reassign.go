@@ -52,9 +52,9 @@ func RunReassignPartitions(e *tool.Env) int {
 		case !parsed:
 			e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err))
 		case errors.As(err, &short):
-			e.Println(short)
+			e.Failf("%s\n", short)
 		default:
-			e.Printf("Error: %s\n%s\n\n", err, client.JavaLine(err))
+			e.Failf("Error: %s\n%s\n\n", err, client.JavaLine(err))
 		}
 	})
 }
@@ -427,7 +427,7 @@ func (t *reassignTool) verifyMoves(p *Plan) error {
 		if slices.Equal(current[k], target[k]) {
 			t.Env.Printf("Reassignment of partition %s is completed.\n", k)
 		} else {
-			t.Env.Printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n", k, tool.JoinInts(current[k], ","), tool.JoinInts(target[k], ","))
+			t.Env.Failf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n", k, tool.JoinInts(current[k], ","), tool.JoinInts(target[k], ","))
 		}
 	}
 	nodes, err := clusterNodes(t.admin)

@@ -301,20 +301,20 @@ func (t *reassignTool) verifyDirs(nodes []ClusterNode, target map[replicaKey]str
 		switch to := target[k]; {
 		case !alive:
 			moving = true
-			t.Env.Printf("Partition %s cannot be found in any live log directory on broker %d.\n", k.TopicPartition, k.broker)
+			t.Env.Failf("Partition %s cannot be found in any live log directory on broker %d.\n", k.TopicPartition, k.broker)
 		case d.current == "":
 			moving = true
-			t.Env.Printf("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.\n", k.TopicPartition, k.broker)
+			t.Env.Failf("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.\n", k.TopicPartition, k.broker)
 		case d.future == to:
 			moving = true
 			t.Env.Printf("Reassignment of replica %s is still in progress.\n", k)
 		case d.future != "":
 			moving = true
-			t.Env.Printf("Partition %s on broker %d is being moved to log dir %s instead of %s.\n", k.TopicPartition, k.broker, d.future, to)
+			t.Env.Failf("Partition %s on broker %d is being moved to log dir %s instead of %s.\n", k.TopicPartition, k.broker, d.future, to)
 		case d.current == to:
 			t.Env.Printf("Reassignment of replica %s completed successfully.\n", k)
 		default:
-			t.Env.Printf("Partition %s on broker %d is not being moved from log dir %s to %s.\n", k.TopicPartition, k.broker, d.current, to)
+			t.Env.Failf("Partition %s on broker %d is not being moved from log dir %s to %s.\n", k.TopicPartition, k.broker, d.current, to)
 		}
 	}
 	return moving, nil

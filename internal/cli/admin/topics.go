@@ -36,12 +36,13 @@ func RunTopics(e *tool.Env) int {
 	// created, and to standard output after that.
 	return tool.Run(t.run, func(err error) {
 		if t.admin != nil {
-			e.Printf("Error while executing topic command : %s\n", client.Cause(err).Error())
+			e.Failf("Error while executing topic command : %s\n", client.Cause(err).Error())
 			if strings.HasPrefix(client.Cause(err).Error(), "Excessively large number of") {
 				e.Hint = "One request can create at most 10000 partitions. Add more in steps, with --alter."
 			}
 			return
 		}
+		e.Failed(err.Error())
 		e.Errorf("%s", err.Error())
 		tool.PrintCauses(e, err)
 	})
@@ -133,7 +134,7 @@ func (t *topicsTool) check() error {
 			return t.Usage("--topic or --topic-id is required to describe a topic")
 		}
 		if t.Has(t.topic) && t.Has(t.topicID) {
-			t.Env.Println("Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID")
+			t.Env.Warnf("Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID\n")
 		}
 	}
 	if !t.Has(t.list) && !t.Has(t.describe) {
@@ -271,7 +272,7 @@ func (t *topicsTool) createTopic() error {
 		configs = append(configs, rc)
 	}
 	if strings.ContainsAny(name, "._") {
-		t.Env.Println(collisionWarning)
+		t.Env.Warnf("%s\n", collisionWarning)
 	}
 	if hasFactor && (factor < 1 || factor > 32767) {
 		return client.IllegalArgument("The replication factor must be between 1 and 32767 inclusive")

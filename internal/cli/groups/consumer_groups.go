@@ -116,8 +116,15 @@ func (g *consumerGroups) report(kind string, err error) error {
 	return nil
 }
 
-// fail prints an error the way Kafka's tool does: to standard output, without ending the tool.
-func (g *consumerGroups) fail(text string) { g.Env.Printf("\nError: %s\n", text) }
+// fail reports an error without ending the tool.
+func (g *consumerGroups) fail(text string) { g.Env.Failf("\nError: %s\n", text) }
+
+// failInRow reports an error that Kafka's tool shows only in a row of its table.
+func (g *consumerGroups) failInRow(subject string, err error) {
+	if g.Env.Native {
+		g.fail(subject + ": " + err.Error())
+	}
+}
 
 // checkAvailable refuses options that need another action.
 func (g *consumerGroups) checkAvailable() error {
@@ -257,7 +264,7 @@ func (g *consumerGroups) validateRegex() error {
 				why = "missing closing )"
 			}
 		}
-		g.Env.Printf("The regular expression `%s` is invalid: %s.\n", text, why)
+		g.Env.Failf("The regular expression `%s` is invalid: %s.\n", text, why)
 		return nil
 	}
 	g.Env.Printf("The regular expression `%s` is valid.\n", text)
@@ -449,7 +456,7 @@ func (g *consumerGroups) deleteEach(kind string, ids []string, check func(id str
 	}
 	g.fail("Deletion of some " + kind + " groups failed:")
 	for _, f := range failed {
-		g.Env.Println(f)
+		g.Env.Failf("%s\n", f)
 	}
 	if len(deleted) > 0 {
 		if kind == "streams" {

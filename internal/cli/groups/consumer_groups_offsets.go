@@ -93,6 +93,7 @@ func (g *consumerGroups) deletePartitionOffsets(id string, keys []kafka.TopicPar
 		}
 		if err := results[k]; err != nil {
 			status = "Error: " + err.Error()
+			g.failInRow(k.Topic+" "+partition, err)
 		}
 		g.Env.Printf("\n%-*s %-10s %-15s", width, k.Topic, partition, status)
 	}
@@ -158,6 +159,8 @@ func (g *consumerGroups) resetOffsets() (err error) {
 			g.fail(fmt.Sprintf("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", id, d.State))
 		} else if plan.offsets, err = g.newOffsets(id); err != nil {
 			return err
+		} else if len(plan.offsets) == 0 && g.Env.Native && g.CountGiven(g.allGroups, g.fromFile) == 0 {
+			g.fail("The group '" + id + "' has no offsets to reset. Check its name, or name topics with --topic.")
 		}
 		plans = append(plans, plan)
 	}
@@ -384,7 +387,7 @@ func (g *consumerGroups) offsetsAt(keys []kafka.TopicPartition, timestamp int64)
 func (g *consumerGroups) offsetsFrom(keys []kafka.TopicPartition, at time.Time) (map[kafka.TopicPartition]int64, error) {
 	out, none, err := g.offsetsOrEnds(keys, at.UnixMilli())
 	for _, k := range none {
-		g.Env.Printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.Partition, k.Topic)
+		g.Env.Warnf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.Partition, k.Topic)
 	}
 	return out, err
 }

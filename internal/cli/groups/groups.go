@@ -24,7 +24,7 @@ func RunGroups(e *tool.Env) int {
 			tool.PrintTrace(e, err)
 			return
 		}
-		e.Printf("Error while executing groups command : %s\n", err.Error())
+		e.Failf("Error while executing groups command : %s\n", err.Error())
 	})
 }
 
@@ -68,7 +68,7 @@ func (g *groupsTool) run() error {
 		return err
 	}
 	if g.admin, err = g.Env.NewAdmin(props); err != nil {
-		g.Env.Printf("Error while executing groups command : %s\n", err.Error())
+		g.Env.Failf("Error while executing groups command : %s\n", err.Error())
 		return tool.Exit(1)
 	}
 	defer g.admin.Close()

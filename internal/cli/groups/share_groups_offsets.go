@@ -138,6 +138,7 @@ func (g *shareGroups) deleteGroupOffsets() error {
 			status[t.Topic] = "Successful"
 			if err := client.CodeError(t.ErrorCode, t.ErrorMessage); err != nil {
 				status[t.Topic] = "Error: " + err.Error()
+				g.failInRow(t.Topic, err)
 			}
 		}
 	}

@@ -151,7 +151,7 @@ func (g *streamsGroups) internalTopics(d *streamsDescription) (names []string) {
 			case looksInternal(d.Group, t.Topic):
 				names = append(names, t.Topic)
 			default:
-				g.fail("The internal topic '" + t.Topic + "' is not inferred as internal and thus will not be deleted with the group '" + d.Group + "'.")
+				g.Env.Warnf("\nError: The internal topic '%s' is not inferred as internal and thus will not be deleted with the group '%s'.\n", t.Topic, d.Group)
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func (g *streamsGroups) deleteGroups(ids []string) error {
 		cleaned = append(cleaned, id)
 	}
 	if failures != nil {
-		g.Env.Printf("Deletion of some associated internal topics failed:\n%s\n", strings.Join(failures, "\n"))
+		g.Env.Failf("Deletion of some associated internal topics failed:\n%s\n", strings.Join(failures, "\n"))
 	} else if cleaned != nil {
 		g.Env.Printf("Deletion of associated internal topics of the streams groups ('%s') was successful.\n", strings.Join(cleaned, "', '"))
 	}

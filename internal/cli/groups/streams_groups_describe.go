@@ -82,7 +82,7 @@ func (g *streamsGroups) describeGroups(ids []string) (result error) {
 
 func (g *streamsGroups) printState(d *streamsDescription) {
 	if d.State == "Empty" {
-		g.fail("Streams group '" + d.Group + "' has no active members.")
+		g.Env.Warnf("\nError: Streams group '%s' has no active members.\n", d.Group)
 	}
 	at := g.answerAbout(d.Group).Node
 	node, name := fmt.Sprintf("%s:%d (%d)", at.Host, at.Port, at.ID), *cmp.Or(d.AssignorName, new(""))

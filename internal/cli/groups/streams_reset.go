@@ -96,7 +96,7 @@ func (r *streamsReset) connect() (err error) {
 	}
 	file := r.commandConfig
 	if r.Has(r.oldConfig) {
-		r.Env.Println("Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.")
+		r.Env.Warnf("Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		file = r.oldConfig
 	}
 	servers, err := r.Get(r.bootstrap)

@@ -25,7 +25,7 @@ import (
 func (r *streamsReset) resetTopics() (allFound bool, err error) {
 	input, intermediate := r.names(r.input), r.names(r.intermediate)
 	if len(intermediate) > 0 {
-		r.Env.Println("WARN: `--intermediate-topics` is deprecated and will be removed in a future release")
+		r.Env.Warnf("WARN: `--intermediate-topics` is deprecated and will be removed in a future release\n")
 	}
 	if len(input)+len(intermediate) == 0 {
 		r.Env.Println("No input or intermediate topics specified. Skipping seek.")
@@ -48,7 +48,7 @@ func (r *streamsReset) resetTopics() (allFound bool, err error) {
 			}
 		}
 		if len(unknown) > 0 {
-			r.Env.Printf("Following %s topics are not found, skipping them\n%s\n", kind, strings.Join(unknown, "\n"))
+			r.Env.Failf("Following %s topics are not found, skipping them\n%s\n", kind, strings.Join(unknown, "\n"))
 			allFound = false
 		}
 		return found

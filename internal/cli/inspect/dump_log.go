@@ -81,6 +81,9 @@ func (d *dumpLog) run() error {
 	d.timestamps.print(d.Env, "Found timestamp mismatch in :", "  Index timestamp: %d, log timestamp: %d")
 	d.timestampOrder.print(d.Env, "Found out of order timestamp in :", "  Index timestamp: %d, Previously indexed timestamp: %d")
 	d.shallow.print(d.Env, "The following indexed offsets are not found in :", "Indexed offset: %d, found log offset: %d")
+	if len(d.mismatches.files)+len(d.timestamps.files)+len(d.timestampOrder.files)+len(d.shallow.files) > 0 {
+		d.Env.Failed("an index doesn't match its segment") // gaps are normal after compaction
+	}
 	d.gaps.print(d.Env, "Non-consecutive offsets in ", "  %d is followed by %d")
 	return nil
 }
@@ -103,7 +106,7 @@ func (d *dumpLog) file(path string) error {
 	case ".txnindex":
 		return d.dumpTransactionIndex(path)
 	}
-	d.Env.Errorf("Ignoring unknown file %s", path)
+	d.Env.FailLine("Ignoring unknown file %s", path)
 	return nil
 }
 

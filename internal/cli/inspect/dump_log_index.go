@@ -385,7 +385,7 @@ func (d *dumpLog) dumpProducers(path string) error {
 	}
 	entries, fault := checkProducers(b)
 	if fault != "" {
-		d.Env.Errorf("%s", fault)
+		d.Env.FailLine("%s", fault)
 		return nil
 	}
 	for ; len(entries) > 0; entries = entries[producerSize:] {

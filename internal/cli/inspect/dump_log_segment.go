@@ -94,7 +94,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 		pos = b.end()
 	}
 	if left := view.end - view.start - pos; left > 0 && maxBytes == math.MaxInt32 {
-		d.Env.Printf("Found %d invalid bytes at the end of %s\n", left, name)
+		d.Env.Failf("Found %d invalid bytes at the end of %s\n", left, name)
 	}
 	return nil
 }

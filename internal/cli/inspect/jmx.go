@@ -118,7 +118,7 @@ func (t *jmxTool) run() error {
 			}
 			keys = append([]string{"time"}, slices.Sorted(maps.Keys(values))...)
 			if !complete {
-				t.Errorf("Nothing is printed, because an MBean lacks one of these attributes: %s", strings.Join(t.attributes, ", "))
+				t.FailLine("Nothing is printed, because an MBean lacks one of these attributes: %s", strings.Join(t.attributes, ", "))
 			} else if !slices.Contains([]string{"properties", "csv", "tsv"}, t.format) {
 				t.Println(tool.Printable(`"` + strings.Join(keys, `","`) + `"`))
 			}

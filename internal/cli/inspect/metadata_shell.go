@@ -82,7 +82,7 @@ func metadataShell(e *tool.Env, n *tool.Namespace, command []string) error {
 	if err != nil {
 		return err
 	}
-	s := &shell{out: e.Stdout, root: metadataTree(image), dir: "/"}
+	s := &shell{env: e, out: e.Stdout, root: metadataTree(image), dir: "/"}
 	for len(command) > 0 && command[len(command)-1] == "" {
 		command = command[:len(command)-1]
 	}
@@ -106,12 +106,12 @@ func metadataShell(e *tool.Env, n *tool.Namespace, command []string) error {
 		}
 		s.history = append(s.history, line)
 		if image, err = source.load(); err != nil {
-			fmt.Fprintf(s.out, "The metadata could not be read again: %v\n", err)
+			s.failf("The metadata could not be read again: %v\n", err)
 		} else {
 			s.root = metadataTree(image)
 		}
 		if err := s.run(strings.Fields(line)); err != nil {
-			fmt.Fprintln(s.out, err)
+			s.failf("%v\n", err)
 		}
 	}
 	return nil
@@ -166,6 +166,7 @@ func shellReader(e *tool.Env, s *shell) (read func() (string, error), finish fun
 
 // shell runs commands on the tree of an image. Its output is the same as that of Kafka's shell.
 type shell struct {
+	env         *tool.Env
 	out         io.Writer
 	root        *metaNode
 	dir         string // the working directory
@@ -210,16 +211,25 @@ func (s *shell) run(words []string) error {
 		args := words[1:]
 		switch {
 		case len(args) < c.least:
-			fmt.Fprintln(s.out, "too few arguments")
+			s.failf("too few arguments\n")
 		case c.most >= 0 && len(args) > c.most:
-			fmt.Fprintf(s.out, "unrecognized arguments: '%s'\n", strings.Join(args[c.most:], " "))
+			s.failf("unrecognized arguments: '%s'\n", strings.Join(args[c.most:], " "))
 		default:
 			return c.run(s, args)
 		}
 		return nil
 	}
-	fmt.Fprintf(s.out, "invalid choice: '%s' (choose from %s)\n", words[0], strings.Join(names, ", "))
+	s.failf("invalid choice: '%s' (choose from %s)\n", words[0], strings.Join(names, ", "))
 	return nil
+}
+
+// failf reports a command's error. At a terminal it is only an answer, and no failure of the tool.
+func (s *shell) failf(format string, args ...any) {
+	if s.out != s.env.Stdout {
+		fmt.Fprintf(s.out, format, args...)
+		return
+	}
+	s.env.Failf(format, args...)
 }
 
 // parts splits a path into its names. Relative paths start at the working directory.
@@ -321,12 +331,12 @@ func (s *shell) cat(targets []string) error {
 	for _, t := range targets {
 		if !s.each(t, func(_ []string, n *metaNode) {
 			if n.directory() {
-				fmt.Fprintf(s.out, "cat: %s: Is a directory\n", t)
+				s.failf("cat: %s: Is a directory\n", t)
 			} else {
 				fmt.Fprintln(s.out, n.text)
 			}
 		}) {
-			fmt.Fprintf(s.out, "cat: %s: No such file or directory.\n", t)
+			s.failf("cat: %s: No such file or directory.\n", t)
 		}
 	}
 	return nil
@@ -340,12 +350,12 @@ func (s *shell) cd(target []string) error {
 	dir := ""
 	if !s.each(to, func(path []string, n *metaNode) {
 		if !n.directory() {
-			fmt.Fprintf(s.out, "cd: %s: not a directory.\n", to)
+			s.failf("cd: %s: not a directory.\n", to)
 		} else {
 			dir = "/" + strings.Join(path, "/")
 		}
 	}) {
-		fmt.Fprintf(s.out, "cd: %s: no such directory.\n", to)
+		s.failf("cd: %s: no such directory.\n", to)
 	}
 	if dir != "" {
 		s.dir = dir
@@ -366,7 +376,7 @@ func (s *shell) find(paths []string) error {
 	}
 	for _, p := range orHere(paths) {
 		if !s.each(p, func(_ []string, n *metaNode) { show(p, n) }) {
-			fmt.Fprintf(s.out, "find: %s: no such file or directory.\n", p)
+			s.failf("find: %s: no such file or directory.\n", p)
 		}
 	}
 	return nil
@@ -386,7 +396,7 @@ func (s *shell) tree(targets []string) error {
 	}
 	for _, t := range targets {
 		if !s.each(t, func(_ []string, n *metaNode) { show(n, "") }) {
-			fmt.Fprintf(s.out, "tree: %s: No such file or directory.\n", t)
+			s.failf("tree: %s: No such file or directory.\n", t)
 		}
 	}
 	return nil
@@ -411,7 +421,7 @@ func (s *shell) ls(targets []string) error {
 				files = append(files, name)
 			}
 		}) {
-			fmt.Fprintf(s.out, "ls: %s: no such file or directory.\n", t)
+			s.failf("ls: %s: no such file or directory.\n", t)
 		}
 	}
 	s.columns(files)
@@ -475,7 +485,7 @@ func (s *shell) man(args []string) error {
 			return nil
 		}
 	}
-	fmt.Fprintf(s.out, "man: unknown command %s. Type help to get a list of commands.\n", args[0])
+	s.failf("man: unknown command %s. Type help to get a list of commands.\n", args[0])
 	return nil
 }
 

@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
-	"unicode/utf16"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/duration"
@@ -59,7 +56,7 @@ func clientsCommand(m *maintenance) error {
 	answered := slices.DeleteFunc(slices.Clone(found.Brokers), func(b clusterview.ClientSource) bool { return b.Error != "" })
 	if m.Has(asJSON) {
 		text, _ := json.MarshalIndent(found, "", "  ") // never fails for plain values
-		m.Env.Println(printableJSON(text))
+		m.Env.Println(tool.PrintableJSON(text))
 	} else {
 		if len(answered) > 0 {
 			m.printClients(found, q.Topic != "")
@@ -176,18 +173,3 @@ func (m *maintenance) printClientSources(brokers []clusterview.ClientSource) {
 }
 
 func wholeSeconds(millis int64) time.Duration { return duration.Millis(millis).Truncate(time.Second) }
-
-// printableJSON escapes the characters that JSON allows in a string, but a terminal may obey.
-func printableJSON(text []byte) string {
-	var b strings.Builder
-	for _, r := range string(text) {
-		if r < unicode.MaxASCII || strconv.IsPrint(r) {
-			b.WriteRune(r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&b, `\u%04x`, unit)
-		}
-	}
-	return b.String()
-}

@@ -25,7 +25,7 @@ func (m *maintenance) listRefusals(q activity.Query, asJSON bool) error {
 	answered := slices.DeleteFunc(slices.Clone(found.Nodes), func(n activity.RefusalReport) bool { return n.Error != "" })
 	if asJSON {
 		text, _ := json.MarshalIndent(found, "", "  ") // never fails for plain values
-		m.Env.Println(printableJSON(text))
+		m.Env.Println(tool.PrintableJSON(text))
 	} else {
 		if len(answered) > 0 {
 			m.printRefusals(found.Refusals, q.Limit)

@@ -57,7 +57,7 @@ func lagCommand(m *maintenance) error {
 	}
 	if m.Has(asJSON) {
 		text, _ := json.MarshalIndent(r, "", "  ") // never fails for plain values
-		m.Env.Println(printableJSON(text))
+		m.Env.Println(tool.PrintableJSON(text))
 	} else {
 		m.printLag(r, q.WithPartitions)
 	}

@@ -48,7 +48,7 @@ func RunServerStop(e *tool.Env) int {
 		return 1
 	}
 	if len(nodes) == 0 {
-		e.Println("No kafka server to stop")
+		e.Failf("No kafka server to stop\n")
 		return 1
 	}
 	hasIgnored := len(p.Rest) > 0 || (p.Has(role) && wantRole == "") || (p.Has(id) && wantID == "")
@@ -66,9 +66,9 @@ func RunServerStop(e *tool.Env) int {
 	if len(nodes) == 0 {
 		switch {
 		case wantID != "":
-			e.Printf("No process with node.id %s found\n", wantID)
+			e.Failf("No process with node.id %s found\n", wantID)
 		default:
-			e.Printf("No process with process.roles %s found\n", wantRole)
+			e.Failf("No process with process.roles %s found\n", wantRole)
 		}
 		return 1
 	}

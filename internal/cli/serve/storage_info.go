@@ -51,7 +51,7 @@ func storageInfo(e *tool.Env, n *tool.Namespace) (problems bool, err error) {
 		switch {
 		case err != nil:
 			// Kafka prints the exception to standard output and continues.
-			e.Println("java.lang.RuntimeException: " + err.Error())
+			e.Failf("java.lang.RuntimeException: %v\n", err)
 			wrong = append(wrong, fmt.Sprintf("Error loading %s: %v", name, err))
 		case first == nil:
 			first = meta

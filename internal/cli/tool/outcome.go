@@ -5,13 +5,16 @@ import (
 	"encoding/json/v2"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
+	"unicode"
+	"unicode/utf16"
 )
 
 // Many of Kafka's tools print an error to standard output, go on, and end with status 0. Under
-// Kafka's names we must do the same. So a tool reports such an error with Failf or Failed, and Run
-// decides what follows from it.
+// Kafka's names we must do the same. So a tool reports such an error with Failf, FailLine or
+// Failed, and Run decides what follows from it.
 
 // outcome is what a running tool has reported. Copies of an Env share it.
 type outcome struct {
@@ -32,7 +35,7 @@ func (e *Env) Run(tool func(*Env) int) int {
 	if e.Hint != "" {
 		e.Log().Line("WARN", "highwater", e.Hint)
 	}
-	if status == 0 && e.Native && e.HasFailed() {
+	if status == 0 && e.Native && e.hasFailed() {
 		status = 1
 	}
 	if e.WantsJSON() {
@@ -51,6 +54,12 @@ func (e *Env) Failf(format string, args ...any) {
 	e.Warnf(format, args...)
 }
 
+// FailLine is Failf for a line that Kafka's tool prints to standard error.
+func (e *Env) FailLine(format string, args ...any) {
+	e.Failed(fmt.Sprintf(format, args...))
+	e.Errorf(format, args...)
+}
+
 // Failed is Failf for an error that the tool prints in another way.
 func (e *Env) Failed(text string) {
 	if o := e.outcome; o != nil {
@@ -62,11 +71,7 @@ func (e *Env) Failed(text string) {
 	}
 }
 
-// HasFailed reports whether Failf or Failed was called.
-func (e *Env) HasFailed() bool {
-	if e.outcome == nil {
-		return false
-	}
+func (e *Env) hasFailed() bool {
 	e.outcome.mu.Lock()
 	defer e.outcome.mu.Unlock()
 	return len(e.outcome.failures) > 0
@@ -116,9 +121,24 @@ func (o *outcome) writeDocument() (err error) {
 			return err
 		}
 	}
-	if err := json.MarshalWrite(o.document, doc, anyBytes); err != nil {
-		return err
+	text, err := json.Marshal(doc, anyBytes, jsontext.WithIndent("  "))
+	if err == nil {
+		_, err = fmt.Fprintln(o.document, PrintableJSON(text))
 	}
-	_, err = io.WriteString(o.document, "\n")
 	return err
+}
+
+// PrintableJSON escapes the characters that JSON allows in a string, but a terminal may obey.
+func PrintableJSON(text []byte) string {
+	var b strings.Builder
+	for _, r := range string(text) {
+		if r < unicode.MaxASCII || strconv.IsPrint(r) {
+			b.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	return b.String()
 }

@@ -114,7 +114,7 @@ func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, 
 			return nil, c.Usage(fmt.Sprintf("Options --%s and --%s cannot be specified together.", old.Names[0], now.Names[0]))
 		}
 		if c.Has(old) {
-			c.Env.Printf("Option --%s is deprecated and will be removed in a future version. Use --%s instead.\n", old.Names[0], now.Names[0])
+			c.Env.Warnf("Option --%s is deprecated and will be removed in a future version. Use --%s instead.\n", old.Names[0], now.Names[0])
 		}
 	}
 	out := &consoleOptions{}
@@ -285,7 +285,7 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 		return nil, err
 	}
 	if c.Has(c.property) {
-		c.Env.Println("Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.")
+		c.Env.Warnf("Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.\n")
 	}
 	var props []client.Property
 	if c.Has(c.formatterConfig) {
@@ -390,7 +390,7 @@ func (c *consoleConsumer) process(k *client.Consumer, o *consoleOptions, count *
 		err = c.printReady(k, o.format, count, most)
 	}
 	if errors.Is(err, tool.ErrOutput) {
-		c.Env.Errorf(outputFailed)
+		c.Env.FailLine(outputFailed)
 		return nil
 	}
 	return err
@@ -447,8 +447,12 @@ func (c *consoleConsumer) limit() (int, error) {
 
 // logEnd says why no more records arrive, unless a signal is the reason.
 func (c *consoleConsumer) logEnd(err error) {
-	if !errors.Is(err, context.Canceled) {
-		c.log.Line("ERROR", consoleLogger, "Error processing message, terminating consumer process: ", client.JavaLine(err))
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	c.log.Line("ERROR", consoleLogger, "Error processing message, terminating consumer process: ", client.JavaLine(err))
+	if err != error(client.ErrTimeout) { // --timeout-ms asks for this end
+		c.Env.Failed(err.Error())
 	}
 }
 

@@ -224,11 +224,11 @@ func consoleProducer(e *tool.Env) error {
 	}
 	for _, c := range [][2]*tool.Option{{producerProperty, commandProperty}, {producerConfig, commandConfig}, {property, readerProperty}} {
 		if a.Has(c[0]) {
-			e.Printf("Warning: --%s is deprecated and will be removed in a future version. Use --%s instead.\n", c[0].Names[0], c[1].Names[0])
+			e.Warnf("Warning: --%s is deprecated and will be removed in a future version. Use --%s instead.\n", c[0].Names[0], c[1].Names[0])
 		}
 	}
 	if a.Has(partitionMemory) {
-		e.Println("Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.")
+		e.Warnf("Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.\n")
 	}
 	if !a.Has(bootstrap) {
 		return a.Usage("Error while validating the bootstrap address\n")
@@ -387,6 +387,7 @@ func produceLines(e *tool.Env, p *client.Producer, lr *lineReader, sync bool) er
 		}
 		p.Send(e.Context, r, func(r *kgo.Record, err error) {
 			if err != nil {
+				e.Failed(err.Error())
 				log.Line("ERROR", "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback",
 					fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:", r.Topic, byteCount(r.Key), byteCount(r.Value)), client.JavaLine(err))
 			}

@@ -97,7 +97,7 @@ func (c *consoleShareConsumer) consume(o *consoleOptions) error {
 	}
 	k.Close()
 	if errors.Is(cmp.Or(err, context.Cause(ctx)), tool.ErrOutput) {
-		c.Env.Errorf(outputFailed)
+		c.Env.FailLine(outputFailed)
 		err = nil
 	}
 	return c.finish(count, err)

@@ -62,7 +62,7 @@ func (t *latencyTest) legacyArgs() error {
 	if len(args) != 5 && len(args) != 6 {
 		return tool.Tersef("Invalid number of arguments. Expected 5 or 6 positional arguments, but got %d. Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config", len(args))
 	}
-	t.Env.Println("WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config")
+	t.Env.Warnf("WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config\n")
 	t.Env.Args = nil
 	for i, a := range args {
 		t.Env.Args = append(t.Env.Args, names[i], a)
@@ -189,7 +189,7 @@ func (t *latencyTest) ends(a *client.Admin, topic string) (map[int32]int64, erro
 			}
 		}
 		if err != nil {
-			t.Env.Printf("Creation of topic %s failed\n", topic)
+			t.Env.Failf("Creation of topic %s failed\n", topic)
 			return nil, client.RuntimeError(client.ExecutionError(err))
 		}
 	}

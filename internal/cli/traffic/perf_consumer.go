@@ -93,7 +93,7 @@ func (t *consumerPerf) check() error {
 // deprecated prints a warning if the option old is given.
 func (t *consumerPerf) deprecated(old, instead *tool.Option) {
 	if t.Has(old) {
-		t.Env.Printf("Warning: --%s is deprecated. Use --%s instead.\n", old.Names[0], instead.Names[0])
+		t.Env.Warnf("Warning: --%s is deprecated. Use --%s instead.\n", old.Names[0], instead.Names[0])
 	}
 }
 
@@ -168,7 +168,7 @@ func (t *consumerPerf) readLimits() (perfLimits, error) {
 // warnIfShort prints a warning if too few records were read.
 func (t *consumerPerf) warnIfShort(limits perfLimits, read int64) {
 	if read < limits.records {
-		t.Env.Printf("WARNING: Exiting before consuming the expected number of records: timeout (%d ms) exceeded. You can use the --timeout option to increase the timeout.\n", limits.timeout.Milliseconds())
+		t.Env.Failf("WARNING: Exiting before consuming the expected number of records: timeout (%d ms) exceeded. You can use the --timeout option to increase the timeout.\n", limits.timeout.Milliseconds())
 	}
 }
 

@@ -143,7 +143,7 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	}
 	for _, old := range [][2]string{{"producer-props", "command-property"}, {"producer.config", "command-config"}} {
 		if n.Has(old[0]) {
-			e.Printf("Option --%s has been deprecated and will be removed in a future version. Use --%s instead.\n", old[0], old[1])
+			e.Warnf("Option --%s has been deprecated and will be removed in a future version. Use --%s instead.\n", old[0], old[1])
 		}
 	}
 	for _, o := range []string{"producer.config", "command-config"} {
@@ -281,7 +281,7 @@ func (t *producerPerf) run() error {
 			if err != nil {
 				metrics.failed()
 				t.failed.Store(true)
-				t.e.Errorf("%s", client.JavaLine(err))
+				t.e.FailLine("%s", client.JavaLine(err))
 			} else {
 				now := time.Now()
 				all.record(now, now.Sub(r.start), len(r.Key)+len(r.Value))

@@ -117,7 +117,7 @@ func verifiableConsumerProps(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) 
 	}
 	path := n.Get("command-config")
 	if n.Has("consumer.config") {
-		e.Println("Option --consumer.config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		e.Warnf("Option --consumer.config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		path = n.Get("consumer.config")
 	}
 	var props []client.Property
@@ -183,6 +183,7 @@ func verifiableConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error 
 	printEvent(e, event("startup_complete"))
 	v := &verifiableConsumer{Consumer: k, e: e, verbose: n.Has("verbose"), left: int(n.Int64("max-messages"))}
 	if err := v.consume(); err != nil && e.Context.Err() == nil {
+		e.Failed(err.Error())
 		k.Log.Line("ERROR", "org.apache.kafka.tools.VerifiableConsumer", "Error during processing, terminating consumer process: ", client.JavaLine(err))
 	}
 	return shutDownVerifiable(e, func() { k.CloseWithin(duration.Millis(n.Int64("close-timeout"))) })

@@ -111,7 +111,7 @@ func verifiableProduce(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error 
 	props := []client.Property{{Key: "bootstrap.servers", Value: n.Get("bootstrap-server")}, {Key: "acks", Value: n.Get("acks")}, {Key: "retries", Value: "0"}}
 	path := n.Get("command-config")
 	if n.Has("producer.config") {
-		e.Println("Option --producer.config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		e.Warnf("Option --producer.config has been deprecated and will be removed in a future version. Use --command-config instead.\n")
 		path = n.Get("producer.config")
 	}
 	if path != "" {
@@ -195,6 +195,7 @@ func (v *verifiableProducer) done(r *kgo.Record, key *string, value string, err 
 		if errors.As(err, &j) {
 			class = j.Class
 		}
+		v.e.Failed(text)
 		printEvent(v.e, sendError{event("producer_send_error"), v.topic, key, value, "class " + class, text})
 		return
 	}

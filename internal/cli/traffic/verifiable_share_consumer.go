@@ -131,6 +131,7 @@ func verifiableShareConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (
 		failed = v.consume(n.Int64("max-messages"))
 	}
 	if failed != nil && e.Context.Err() == nil {
+		e.Failed(failed.Error())
 		e.Log().Line("ERROR", "org.apache.kafka.tools.VerifiableShareConsumer", "Error during processing, terminating share consumer process: ", client.JavaLine(failed))
 	}
 	return shutDownVerifiable(e, func() {

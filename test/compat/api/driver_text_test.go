@@ -155,7 +155,7 @@ func (d consoleDriver) run(t *testing.T, tool, stdin string, args ...string) (pe
 	if !d.own {
 		return jvm(t).Run(tool, stdin, args...)
 	}
-	c := peer.Tool(peer.Highwater, tool, args...)
+	c := peer.Tool(peer.Highwater, "kafka-"+tool, args...)
 	var out, errs bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(stdin), &out, &errs
 	err := c.Run()

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	prefixFlag      = flag.String("prefix", "", "how a tool is called, {tool} for its name; default: highwater, built from this tree")
+	prefixFlag      = flag.String("prefix", "", "how a tool is called, {tool} for its name; default: highwater kafka-{tool}, built from this tree")
 	bootstrapFlag   = flag.String("bootstrap", "", "host:port,… of a fresh cluster; default: three nodes of the real Kafka, started here")
 	saslFlag        = flag.String("sasl", "", "the SASL_PLAINTEXT listeners of that cluster")
 	controllersFlag = flag.String("controllers", "", "the controllers of that cluster")
@@ -35,7 +35,7 @@ func command(t *testing.T) func(string) []string {
 	t.Helper()
 	prefix := *prefixFlag
 	if binary := os.Getenv("HIGHWATER_BINARY"); prefix == "" && binary != "" {
-		prefix = binary + " {tool}"
+		prefix = binary + " kafka-{tool}"
 	}
 	if prefix == "" {
 		binary := filepath.Join(t.TempDir(), "highwater")
@@ -44,7 +44,7 @@ func command(t *testing.T) func(string) []string {
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("build: %v\n%s", err, out)
 		}
-		prefix = binary + " {tool}"
+		prefix = binary + " kafka-{tool}"
 	}
 	return func(tool string) []string { return strings.Fields(strings.ReplaceAll(prefix, "{tool}", tool)) }
 }

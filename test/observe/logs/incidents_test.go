@@ -58,7 +58,7 @@ func (s *site) run(command string) *site {
 	return s
 }
 
-// fail runs a command that the node refuses. Not every tool shows that in its exit status.
+// fail runs a command that the node refuses. With acks=0, the tool never learns of that.
 func (s *site) fail(command string) *site {
 	s.mark = len(s.Output())
 	_ = tool(s.Node, command)

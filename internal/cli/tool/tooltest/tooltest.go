@@ -23,6 +23,12 @@ func Call(t *testing.T, run func(*tool.Env) int, args ...string) (status int, st
 	return status, out.String(), errs.String()
 }
 
+// CallNative is Call for a tool that is called as highwater NAME.
+func CallNative(t *testing.T, run func(*tool.Env) int, args ...string) (status int, stdout, stderr string) {
+	t.Helper()
+	return Call(t, func(e *tool.Env) int { e.Native = true; return e.Run(run) }, args...)
+}
+
 // WriteIn writes a file in dir and returns its path.
 func WriteIn(t *testing.T, dir, name, text string) string {
 	t.Helper()
