@@ -52,6 +52,19 @@ func CheckRequest(key, version int16, body []byte) (cost int, err error) {
 	return c.cost, err
 }
 
+// Size describes what a request's body turns into.
+type Size struct {
+	Decoded int // see CheckRequest
+	Entries int // structs and strings in all arrays
+	Numbers int // the other elements, such as partition numbers
+}
+
+// SizeOfRequest is CheckRequest for a server that must also estimate the work on each element.
+func SizeOfRequest(key, version int16, body []byte) (Size, error) {
+	c, err := check(requestShapes[:], key, version, body, "request")
+	return Size{Decoded: c.cost, Entries: c.elements - c.numbers, Numbers: c.numbers}, err
+}
+
 // CheckResponse is CheckRequest for a response's body.
 func CheckResponse(key, version int16, body []byte) (cost int, err error) {
 	shapes := responseShapes[:]
@@ -83,6 +96,8 @@ type checker struct {
 	version  int16
 	flexible bool
 	cost     int
+	elements int  // of all arrays
+	numbers  int  // the elements that have a fixed size
 	notUTF8  bool // a string isn't
 }
 
@@ -163,6 +178,7 @@ func (c *checker) value(f *shapeField, flexible, tagged bool) {
 		return
 	}
 	c.cost += n * f.size
+	c.elements += n
 	switch f.kind {
 	case group:
 		for ; n > 0 && c.r.err == nil; n-- {
@@ -173,6 +189,7 @@ func (c *checker) value(f *shapeField, flexible, tagged bool) {
 			c.scalar(f.kind, flexible, false)
 		}
 	default:
+		c.numbers += n
 		c.r.take(n * widths[f.kind])
 	}
 }
