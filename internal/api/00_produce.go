@@ -88,10 +88,15 @@ func (c *produceCall) put() {
 
 // Produce handles API 0.
 func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
+	if !reserveProduce(r) {
+		return nil
+	}
 	c := getProduceCall(b)
 	if !c.Decode(r.Body, r.Version, b.Replicas().Intern) {
-		c.put()
 		r.Response.Fail = errProduce
+	}
+	if r.Response.Fail != nil || !r.Reserve(rpc.Decoded, c.Entries()*perProduced) {
+		c.put()
 		return nil
 	}
 	for i := range c.Topics {

@@ -114,11 +114,16 @@ func (c *fetchCall) put() {
 	clear(c.seen)
 	clear(c.absent)
 	*c = fetchCall{open: c.open[:0], seen: c.seen[:0], absent: c.absent[:0], wakeups: c.wakeups, finish: c.finish, abandon: c.abandon}
-	fetchCalls.Put(c)
+	if max(cap(c.seen), cap(c.absent)) <= wire.KeptPartitions {
+		fetchCalls.Put(c)
+	}
 }
 
 // Fetch handles API 1 on a broker listener.
 func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
+	if !b.reserveFetch(r) {
+		return nil
+	}
 	req := wire.GetFetchRequest()
 	if !req.Decode(r.Body, r.Version, b.Replicas().Intern) {
 		req.Put()
@@ -153,6 +158,10 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c.session = b.Sessions.Begin(r.Received, r.Version, req, broker)
 	if c.session.Err() != nil {
 		c.respond(r)
+		return nil
+	}
+	if !broker && !r.Reserve(rpc.Decoded, (len(req.Topics)+c.session.Due())*perFetched) {
+		c.put()
 		return nil
 	}
 	if c.refuseForRefresh(r) {

@@ -39,8 +39,12 @@ import (
 // In Kafka, followers take the slots of consumers. Our followers have sessions for each of their
 // log directories, and in a large cluster would take them all. So they have slots of their own.
 type Sessions struct {
+	// Memory may be replaced before the first fetch.
+	Memory *SessionMemory
+
 	slots int
 	image func() *metadata.Image
+	short atomic.Bool // Memory has refused a session since the last Expire
 
 	// mu guards the fields below. Only opening and closing a session hold it exclusively.
 	mu                   sync.RWMutex
@@ -64,7 +68,7 @@ const sessionExpiry = 10 * time.Minute
 // NewSessions returns an empty cache with the given number of slots
 // (max.incremental.fetch.session.cache.slots). random is used to generate session IDs.
 func NewSessions(slots int, image func() *metadata.Image, random *rand.Rand) *Sessions {
-	return &Sessions{slots: slots, image: image, random: random, byID: map[int32]*fetchSession{}}
+	return &Sessions{Memory: new(SessionMemory), slots: slots, image: image, random: random, byID: map[int32]*fetchSession{}}
 }
 
 // SessionStats contains the values of Kafka's fetch session metrics.
@@ -116,7 +120,10 @@ type fetchSession struct {
 	all    partitionList // in the order in which they were added
 	active partitionList // those that Each visits
 	closed bool
-	round  time.Time // when a fetch last checked every partition
+	// bytes is the memory of its partitions. charged is what it has taken from memory.
+	bytes, charged int64
+	memory         *SessionMemory
+	round          time.Time // when a fetch last checked every partition
 	// again contains the quiet partitions that had Again set. retried is when they were last
 	// visited.
 	again        []*SessionPartition
@@ -296,6 +303,7 @@ func (s *fetchSession) update(req *wire.FetchRequest) (left []func()) {
 			k := s.key(&named, n)
 			if p := s.byKey[k]; p != nil {
 				delete(s.byKey, k)
+				s.bytes -= sessionBytes(p.Topic)
 				s.all.remove(p)
 				s.active.remove(p)
 				if p.Close != nil {
@@ -309,6 +317,7 @@ func (s *fetchSession) update(req *wire.FetchRequest) (left []func()) {
 
 func (s *fetchSession) enter(p *SessionPartition, partition int32) {
 	s.byKey[s.key(&wire.FetchTopic{Name: p.Topic, ID: p.TopicID}, partition)] = p
+	s.bytes += sessionBytes(p.Topic)
 	s.all.append(p)
 	s.active.append(p)
 }
@@ -379,6 +388,8 @@ func (s *fetchSession) interrupt() func() {
 func (s *fetchSession) close() {
 	s.mu.Lock()
 	s.closed = true
+	s.memory.used(s.follower).Add(-s.charged)
+	s.charged = 0
 	left := s.leavingLocked()
 	s.mu.Unlock()
 	for _, f := range left {
@@ -421,6 +432,7 @@ type FetchContext struct {
 	session  *fetchSession // only for an incremental fetch
 	epoch    int32         // the session's epoch while this is its newest fetch
 	replaces bool          // it has ended a waiting fetch of its session
+	due      int           // see Due
 	flat     []SessionPartition
 }
 
@@ -449,6 +461,7 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 	session.mu.Lock()
 	var left []func()
 	var overtaken func()
+	var outgrown bool
 	switch {
 	case session.closed: // since it was found
 		c.refuse(kerr.FetchSessionIDNotFound)
@@ -465,12 +478,19 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 			c.takeAll(req)
 			break
 		}
+		outgrown = !s.charge(session)
+		if outgrown {
+			session.closed = true
+			c.refuse(kerr.FetchSessionIDNotFound)
+			break
+		}
+		c.due = session.active.n
 		session.epoch = nextEpoch(session.epoch)
 		c.kind, c.session, c.epoch = incremental, session, session.epoch
 		s.touch(session, now)
 	}
 	session.mu.Unlock()
-	if c.kind == sessionless {
+	if c.kind == sessionless || outgrown {
 		s.remove(session.id)
 	}
 	if overtaken != nil {
@@ -485,6 +505,9 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 	}
 	return c
 }
+
+// Due returns about how many partitions Each will visit.
+func (c *FetchContext) Due() int { return c.due + len(c.flat) }
 
 // maxRevisits is the number of partitions from which Overdue is true. The value is a guess.
 const maxRevisits = 32
@@ -686,7 +709,15 @@ func (s *Sessions) create(now time.Time, c *FetchContext) int32 {
 	if !s.hasRoom(now, c.follower, len(c.flat)) {
 		return 0
 	}
+	var bytes int64
+	for i := range c.flat {
+		bytes += sessionBytes(c.flat[i].Topic)
+	}
+	if !s.take(c.follower, bytes) {
+		return 0
+	}
 	session := newSession(c.follower, c.usesIDs)
+	session.memory, session.charged = s.Memory, bytes
 	slab := make([]SessionPartition, len(c.flat))
 	for i := range slab {
 		slab[i] = c.flat[i]
@@ -695,6 +726,9 @@ func (s *Sessions) create(now time.Time, c *FetchContext) int32 {
 	}
 	if evicted := s.add(now, session); evicted != nil {
 		evicted.close()
+	}
+	if session.id == 0 {
+		session.close()
 	}
 	return session.id
 }
@@ -818,27 +852,23 @@ func (s *Sessions) remove(id int32) {
 	}
 }
 
-// Expire closes the sessions that nobody uses. A client that returns gets
-// FETCH_SESSION_ID_NOT_FOUND, as after an eviction, and opens a new one.
+// Expire closes the sessions that nobody uses: sooner if they keep the memory from others, or keep
+// a deleted topic. A client that returns gets FETCH_SESSION_ID_NOT_FOUND, as after an eviction, and
+// opens a new one.
 func (s *Sessions) Expire(now time.Time) {
-	for _, f := range s.takeUnused(now) {
-		f.close()
+	expiry := sessionExpiry
+	if s.short.Swap(false) {
+		expiry = evictionTime
 	}
-}
-
-func (s *Sessions) takeUnused(now time.Time) (unused []*fetchSession) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, f := range slices.Concat(s.consumers, s.followers) {
-		idle := now.Sub(s.origin) - time.Duration(f.used.Load())
-		if idle > sessionExpiry && !f.hasWaitingFetch() {
-			unused = append(unused, f)
+	s.mu.RLock()
+	all, origin := slices.Concat(s.consumers, s.followers), s.origin
+	s.mu.RUnlock()
+	for _, f := range all {
+		idle := now.Sub(origin) - time.Duration(f.used.Load())
+		if idle > orphanExpiry && !f.hasWaitingFetch() && (idle > expiry || f.hasLostPartition(s.image())) {
+			s.remove(f.id)
 		}
 	}
-	for _, f := range unused {
-		s.dropLocked(f)
-	}
-	return unused
 }
 
 // hasWaitingFetch reports whether a long poll depends on the session's watches.

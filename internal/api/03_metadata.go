@@ -4,7 +4,9 @@ package api
 // operations, 516 topic IDs, 1102).
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,41 +23,9 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	if !decode(r, &req) {
 		return nil
 	}
-	image, listener := b.Image(), r.Conn.Listener
-	resp := kmsg.NewPtrMetadataResponse()
-	resp.Version = r.Version
-	resp.ClusterID = &b.ClusterID
-	alive := b.alive(image)
-	resp.ControllerID = b.anyBroker(alive)
-	resp.AuthorizedOperations = noOperations
-	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = b.Authorize.clusterOperations(r)
-	}
-	for _, n := range b.listed(r, &req, image, alive) {
-		if e, ok := n.Endpoint(listener); ok {
-			rb := kmsg.NewMetadataResponseBroker()
-			rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(n.ID), e.Host, int32(e.Port), n.Rack
-			resp.Brokers = append(resp.Brokers, rb)
-		}
-	}
-
-	visible := func(name string) bool { return b.Authorize.topic(r, kmsg.ACLOperationDescribe, name) == nil }
-	describe := func(t *metadata.Topic) kmsg.MetadataResponseTopic {
-		ops := int32(noOperations)
-		if req.IncludeTopicAuthorizedOperations {
-			ops = b.Authorize.operations(r, topicOperations, kmsg.ACLResourceTypeTopic, t.Name)
-		}
-		return describeTopic(image, listener, t, ops, r.Version)
-	}
+	image := b.Image()
 	if req.Topics == nil || (r.Version == 0 && len(req.Topics) == 0) {
-		for t := range image.Topics() {
-			if b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
-				resp.Topics = append(resp.Topics, describe(t))
-			}
-		}
-		b.omitSilent(r, &req, resp)
-		respond(r, resp)
-		return nil
+		return b.describeAllTopics(r, &req, image)
 	}
 	byID := false
 	for i := range req.Topics {
@@ -71,58 +41,210 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			return refuseMetadata(r, &req, kerr.UnknownServerError) // Kafka fails with an exception
 		}
 	}
+	var named []namedTopic
 	var create []string
+	if byID { // names are then ignored
+		named = b.topicsByID(r, &req, image)
+	} else {
+		named, create = b.topicsByName(r, &req, image)
+	}
+	bytes := 0
+	for _, n := range named {
+		bytes += expectedMetadata(n.find(image))
+	}
+	if !r.Reserve(rpc.Answer, bytes) {
+		return nil
+	}
+	if len(create) == 0 {
+		b.describeNamedTopics(r, &req, named)
+		return nil
+	}
+	return b.afterCreating(r, r, create, func(r *rpc.Request) { b.describeNamedTopics(r, &req, named) })
+}
+
+// creationWait is how long a request waits for a topic that it creates. That usually takes some
+// milliseconds, and librdkafka would only ask again after a second.
+const creationWait = 200 * time.Millisecond
+
+// afterCreating creates topics on behalf of client. It calls answer when they exist, when their
+// creation has failed, or after creationWait.
+func (b *Broker) afterCreating(r, client *rpc.Request, names []string, answer func(*rpc.Request)) *rpc.Pending {
+	if b.AwaitTopics == nil {
+		b.AutoCreate(client, names)
+		answer(r)
+		return nil
+	}
+	p := &rpc.Pending{Deadline: r.Now.Add(creationWait)}
+	cancel := b.AwaitTopics(names, p.Complete) // first, so that it can't miss a failure
+	p.Abandon, p.Finish = cancel, func(r *rpc.Request, _ bool) {
+		cancel()
+		answer(r)
+	}
+	b.AutoCreate(client, names)
+	return p
+}
+
+// namedTopic is a topic that a Metadata request names, either by name or by id.
+type namedTopic struct {
+	name    string
+	id      kafka.TopicID
+	hidden  bool        // the client may not describe it
+	refusal *kerr.Error // the answer unless find returns it
+}
+
+func (n *namedTopic) find(image *metadata.Image) *metadata.Topic {
+	switch {
+	case n.hidden:
+		return nil
+	case n.id.IsZero():
+		return image.Topic(n.name)
+	}
+	return image.TopicByID(n.id)
+}
+
+func (b *Broker) topicsByID(r *rpc.Request, req *kmsg.MetadataRequest, image *metadata.Image) (named []namedTopic) {
+	for _, q := range req.Topics {
+		n := namedTopic{id: q.TopicID, refusal: kerr.UnknownTopicID}
+		if n.id.IsZero() {
+			continue
+		}
+		if t := image.TopicByID(n.id); t == nil {
+			n.hidden = true // if it appears meanwhile, nothing has checked its name
+		} else if b.Authorize.topic(r, kmsg.ACLOperationDescribe, t.Name) != nil {
+			n.hidden, n.refusal = true, kerr.TopicAuthorizationFailed
+		}
+		named = append(named, n)
+	}
+	return named
+}
+
+// topicsByName also returns the topics to create.
+func (b *Broker) topicsByName(r *rpc.Request, req *kmsg.MetadataRequest, image *metadata.Image) (named []namedTopic, create []string) {
+	creates := b.Limits.AutoCreateTopicsEnable && (req.AllowAutoTopicCreation || r.Version < 4)
 	seen := make(map[string]bool, len(req.Topics))
-	for i := range req.Topics {
-		q := &req.Topics[i]
-		if byID { // names are then ignored
-			id := kafka.TopicID(q.TopicID)
-			switch t := image.TopicByID(id); {
-			case id.IsZero():
-			case t == nil:
-				resp.Topics = append(resp.Topics, refuseTopicID(id, kerr.UnknownTopicID))
-			case !visible(t.Name):
-				resp.Topics = append(resp.Topics, refuseTopicID(id, kerr.TopicAuthorizationFailed))
-			default:
-				resp.Topics = append(resp.Topics, describe(t))
-			}
+	named = make([]namedTopic, 0, len(req.Topics))
+	for _, q := range req.Topics {
+		n := namedTopic{name: *q.Topic, refusal: kerr.UnknownTopicOrPartition}
+		if seen[n.name] {
 			continue
 		}
-		name := *q.Topic
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
-		allowed := visible(name)
-		if t := image.Topic(name); t != nil && allowed {
-			resp.Topics = append(resp.Topics, describe(t))
-			continue
-		}
-		err := kerr.UnknownTopicOrPartition
-		creates := b.Limits.AutoCreateTopicsEnable && (req.AllowAutoTopicCreation || r.Version < 4)
+		seen[n.name] = true
+		n.hidden = b.Authorize.topic(r, kmsg.ACLOperationDescribe, n.name) != nil
 		switch {
-		case !allowed, creates && !b.mayCreate(r, name):
-			err = kerr.TopicAuthorizationFailed
-		case kafka.CheckTopicName(name) != "":
-			err = kerr.InvalidTopicException
-		case creates && !safeguard.HoldsName(image, name):
-			create = append(create, name)
+		case n.find(image) != nil:
+		case n.hidden, creates && !b.mayCreate(r, n.name):
+			n.refusal = kerr.TopicAuthorizationFailed
+		case kafka.CheckTopicName(n.name) != "":
+			n.refusal = kerr.InvalidTopicException
+		case creates && !safeguard.HoldsName(image, n.name):
+			create = append(create, n.name)
 		}
-		rt := kmsg.NewMetadataResponseTopic()
-		rt.Topic, rt.ErrorCode, rt.IsInternal = &name, err.Code, allowed && kafka.IsInternalTopic(name)
-		rt.AuthorizedOperations = noOperations
-		if req.IncludeTopicAuthorizedOperations && err != kerr.TopicAuthorizationFailed {
-			rt.AuthorizedOperations = b.Authorize.operations(r, topicOperations, kmsg.ACLResourceTypeTopic, name)
+		named = append(named, n)
+	}
+	return named, create
+}
+
+// expectedMetadata returns the size of a topic's description. t may be nil.
+func expectedMetadata(t *metadata.Topic) int {
+	if t == nil {
+		return perTopic
+	}
+	return perTopic + t.Len()*perPartition
+}
+
+func (b *Broker) describeNamedTopics(r *rpc.Request, req *kmsg.MetadataRequest, named []namedTopic) {
+	a := b.beginMetadata(r, req)
+	for i := range named {
+		n := &named[i]
+		switch t := n.find(a.image); {
+		case t != nil:
+			a.describe(t)
+		case !n.id.IsZero():
+			a.topics.add(refuseTopicID(n.id, n.refusal), 0)
+		default:
+			rt := kmsg.NewMetadataResponseTopic()
+			rt.Topic, rt.ErrorCode, rt.IsInternal = &n.name, n.refusal.Code, !n.hidden && kafka.IsInternalTopic(n.name)
+			rt.AuthorizedOperations = noOperations
+			if n.refusal != kerr.TopicAuthorizationFailed {
+				rt.AuthorizedOperations = a.operations(n.name)
+			}
+			a.topics.add(rt, 0)
 		}
-		resp.Topics = append(resp.Topics, rt)
 	}
-	if len(create) > 0 {
-		b.AutoCreate(r, create)
+	b.addDigest(r, req, a.image, a.resp)
+	a.respond()
+}
+
+func (b *Broker) describeAllTopics(r *rpc.Request, req *kmsg.MetadataRequest, image *metadata.Image) *rpc.Pending {
+	bytes := 0
+	for t := range image.Topics() {
+		bytes += expectedMetadata(t)
 	}
-	b.addDigest(r, &req, image, resp)
-	b.omitSilent(r, &req, resp)
-	respond(r, resp)
+	if !r.Reserve(rpc.Answer, bytes) {
+		return nil
+	}
+	a := b.beginMetadata(r, req)
+	for t := range a.image.Topics() {
+		if b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
+			a.describe(t)
+		}
+	}
+	a.respond()
 	return nil
+}
+
+// metadataAnswer is a Metadata response that is being built.
+type metadataAnswer struct {
+	broker *Broker
+	r      *rpc.Request
+	req    *kmsg.MetadataRequest
+	resp   *kmsg.MetadataResponse
+	image  *metadata.Image
+	topics listing[kmsg.MetadataResponseTopic]
+}
+
+// beginMetadata returns an answer with everything but its topics. It takes the newest image,
+// because the request may have waited.
+func (b *Broker) beginMetadata(r *rpc.Request, req *kmsg.MetadataRequest) metadataAnswer {
+	image, resp := b.Image(), kmsg.NewPtrMetadataResponse()
+	resp.Version = r.Version
+	resp.ClusterID = &b.ClusterID
+	alive := b.alive(image)
+	resp.ControllerID = b.anyBroker(alive)
+	resp.AuthorizedOperations = noOperations
+	if req.IncludeClusterAuthorizedOperations {
+		resp.AuthorizedOperations = b.Authorize.clusterOperations(r)
+	}
+	for _, n := range b.listed(r, req, image, alive) {
+		if e, ok := n.Endpoint(r.Conn.Listener); ok {
+			rb := kmsg.NewMetadataResponseBroker()
+			rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(n.ID), e.Host, int32(e.Port), n.Rack
+			resp.Brokers = append(resp.Brokers, rb)
+		}
+	}
+	return metadataAnswer{b, r, req, resp, image, listing[kmsg.MetadataResponseTopic]{r: r, resp: resp, list: &resp.Topics}}
+}
+
+func (a *metadataAnswer) describe(t *metadata.Topic) {
+	if !a.topics.full() {
+		a.topics.add(describeTopic(a.image, a.r.Conn.Listener, t, a.operations(t.Name), a.r.Version), t.Len())
+	}
+}
+
+func (a *metadataAnswer) operations(topic string) int32 {
+	if !a.req.IncludeTopicAuthorizedOperations {
+		return noOperations
+	}
+	return a.broker.Authorize.operations(a.r, topicOperations, kmsg.ACLResourceTypeTopic, topic)
+}
+
+func (a *metadataAnswer) respond() {
+	if a.topics.full() { // a client would take the missing topics for deleted
+		a.r.Response.Fail = fmt.Errorf("the answer to Metadata is too large: %s", limitAndFix(a.r))
+		return
+	}
+	a.broker.omitSilent(a.r, a.req, a.resp)
+	a.topics.respond()
 }
 
 // mayCreate reports whether the client may create a topic with this name.

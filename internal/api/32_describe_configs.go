@@ -4,6 +4,7 @@ package api
 // 848 groups).
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -54,13 +55,18 @@ func describeConfigs(r *rpc.Request, a Authorize, v configView) *rpc.Pending {
 		respond(r, resp)
 		return nil
 	}
+	results := listing[kmsg.DescribeConfigsResponseResource]{r: r, resp: resp, list: &resp.Resources}
+	var tooLarge error
 	for i := range req.Resources {
 		q := &req.Resources[i]
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName, rr.ErrorMessage = q.ResourceType, q.ResourceName, new("")
 		var entries []config.Entry
 		err := a.config(r, kmsg.ACLOperationDescribeConfigs, q.ResourceType, q.ResourceName)
-		if err == nil {
+		if tooLarge == nil && results.full() {
+			tooLarge = kerr.InvalidRequest.With("The answer is full: %s", limitAndFix(r))
+		}
+		if err = cmp.Or(err, tooLarge); err == nil {
 			entries, err = v.entries(q)
 		}
 		if err != nil {
@@ -75,9 +81,9 @@ func describeConfigs(r *rpc.Request, a Authorize, v configView) *rpc.Pending {
 			}
 			rr.Configs = append(rr.Configs, configEntry(&e, req.IncludeSynonyms, req.IncludeDocumentation))
 		}
-		resp.Resources = append(resp.Resources, rr)
+		results.add(rr, len(rr.Configs))
 	}
-	respond(r, resp)
+	results.respond()
 	return nil
 }
 

@@ -24,6 +24,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	want := func(kafka.TopicPartition) bool { return true }
+	if req.Topics == nil && !r.Reserve(rpc.Answer, len(b.Replicas().All())*perLog) {
+		return nil
+	}
 	if req.Topics != nil {
 		asked := make(map[kafka.TopicPartition]bool)
 		for _, t := range req.Topics {

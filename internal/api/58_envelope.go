@@ -28,8 +28,7 @@ type Ask func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, err
 // long it searches for one (request.timeout.ms).
 func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
-		if _, err := schema.CheckRequest(r.Key, r.Version, r.Body); err != nil {
-			r.Response.Fail = err
+		if _, ok := sizeOf(r, r.Body); !ok || !reserveDecoded(r, r.Body) {
 			return nil
 		}
 		sent := inCurrentVersion(r)
@@ -215,7 +214,7 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 		return fail(kerr.InvalidRequest)
 	}
 	inner := &rpc.Request{Received: r.Received, Forwarded: true, Conn: &rpc.Conn{
-		LogCause: r.Conn.LogCause, Refusals: r.Conn.Refusals,
+		LogCause: r.Conn.LogCause, Refusals: r.Conn.Refusals, MaxMemory: r.Conn.MaxMemory,
 		ID: r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
 		Principal: principal.Type + ":" + principal.Name, Token: principal.TokenAuthenticated, Protocol: r.Conn.Protocol,
 	}}
@@ -232,6 +231,7 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 		case errors.Is(inner.Response.Fail, kerr.NotController):
 			resp.ErrorCode = kerr.NotController.Code // makes the broker look for the new controller
 		case inner.Response.Fail != nil:
+			causesOf(r).logAny(inner.Response.Fail)
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		default:
 			resp.ResponseData = binary.BigEndian.AppendUint32(nil, uint32(inner.CorrelationID))

@@ -38,10 +38,12 @@ type Broker struct {
 
 	// Ask sends a request to the active controller.
 	Ask Ask
-	// AutoCreate asks the controller to create the topics named in a Metadata request. The request
-	// doesn't wait for them to be created. The controller checks the permissions and quota of
-	// client, or those of this broker if client is nil.
+	// AutoCreate asks the controller to create the topics that a client needs. The controller
+	// checks the permissions and quota of client, or those of this broker if client is nil.
 	AutoCreate func(client *rpc.Request, names []string)
+	// AwaitTopics calls done once each of the distinct names is in Image, or its creation has
+	// failed. done must not block. If AwaitTopics is nil, no request waits for a new topic.
+	AwaitTopics func(names []string, done func()) (cancel func())
 	// ProducerID calls done with an unused producer ID, either immediately or after the controller
 	// has sent a new block of IDs.
 	ProducerID func(done func(kafka.ProducerID, error))

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/auth"
@@ -254,5 +255,49 @@ func TestListOffsets(t *testing.T) {
 				t.Errorf("version %d, timestamp %d: %+v", v, ts, got)
 			}
 		}
+	}
+}
+
+func TestRequestsAwaitTheTopicsThatTheyCreate(t *testing.T) {
+	w := newWorld(t)
+	w.Limits.AutoCreateTopicsEnable = true
+	w.CoordinatorPartition = func(*metadata.Topic, string) int32 { return 0 }
+	var log []string
+	w.AutoCreate = func(_ *rpc.Request, names []string) { log = append(log, "create "+names[0]) }
+	w.AwaitTopics = func(names []string, _ func()) func() {
+		log = append(log, "await "+names[0])
+		return func() { log = append(log, "cancel") }
+	}
+	f := func(h rpc.Handler, req kmsg.Request, name string, meanwhile func()) *rpc.Request {
+		t.Helper()
+		log = nil
+		r, p := w.begin(h, req)
+		if p == nil || p.Resume != nil || !p.Deadline.Equal(w.now.Add(creationWait)) {
+			t.Fatalf("%T waits like this: %+v", req, p)
+		}
+		meanwhile()
+		finish(r, p)
+		if want := []string{"await " + name, "create " + name, "cancel"}; fmt.Sprint(log) != fmt.Sprint(want) {
+			t.Errorf("%T: %q, want %q", req, log, want)
+		}
+		return r
+	}
+	q := &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}
+	if got := answer(t, f(w.Metadata, q, "t", func() {}), kmsg.NewPtrMetadataResponse()).Topics[0]; got.ErrorCode != 3 {
+		t.Errorf("a topic that comes too late: %+v", got)
+	}
+	r := f(w.Metadata, q, "t", func() { w.topic(1, "t", 2, 1) })
+	if got := answer(t, r, kmsg.NewPtrMetadataResponse()).Topics[0]; got.ErrorCode != 0 || len(got.Partitions) != 2 {
+		t.Errorf("a topic that comes in time: %+v", got)
+	}
+	if _, p := w.begin(w.Metadata, q); p != nil {
+		t.Error("a request for an existing topic waits")
+	}
+
+	w.apply(&schema.RegisterBrokerRecord{BrokerID: 7, BrokerEpoch: 1, EndPoints: []schema.RegisterBrokerRecordBrokerEndpoint{{Name: w.conn.Listener, Host: "h", Port: 1}}})
+	find := &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"g", "h"}}
+	r = f(w.FindCoordinator, find, "__consumer_offsets", func() { w.topic(2, "__consumer_offsets", 1, 7) })
+	if got := answer(t, r, kmsg.NewPtrFindCoordinatorResponse()).Coordinators[1]; got.ErrorCode != 0 || got.NodeID != 7 {
+		t.Errorf("the first coordinator: %+v", got)
 	}
 }

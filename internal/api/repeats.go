@@ -9,14 +9,14 @@ import (
 // A few bytes can name something whose description is large, such as a group. Kafka answers each
 // repetition of such a name, so one request can ask for more memory than the machine has.
 
-// answeredAlways is the number of entries at the start of a request that are answered even if they
-// repeat a name, as in Kafka. The value is a guess.
-const answeredAlways = 100
+// answeredRepeats is the number of repetitions in a request that are answered, as in Kafka. Each
+// can be as large as the node's largest group.
+const answeredRepeats = 3
 
 // repeats finds the entries of a request that need no answer of their own.
 type repeats struct {
-	entries int
-	seen    map[entry]bool
+	found int
+	seen  map[entry]bool
 }
 
 // entry is something that a request names. Fields that don't apply are zero.
@@ -27,16 +27,16 @@ type entry struct {
 }
 
 func (r *repeats) is(e entry) bool {
-	r.entries++
-	if r.entries <= answeredAlways {
-		return false
-	}
 	if r.seen == nil {
 		r.seen = map[entry]bool{}
 	}
 	before := len(r.seen)
 	r.seen[e] = true
-	return len(r.seen) == before
+	if len(r.seen) > before {
+		return false
+	}
+	r.found++
+	return r.found > answeredRepeats
 }
 
 func (r *repeats) names(list *[]string) {
@@ -50,10 +50,14 @@ func (r *repeats) partitions(list *[]int32, of entry) {
 	})
 }
 
-// dropRepeats removes repeated entries from a long request if each would cause much work.
+// dropRepeats removes most repeated entries from a request if each would cause much work.
 func dropRepeats(req kmsg.Request) {
 	var r repeats
 	switch q := req.(type) {
+	case *kmsg.MetadataRequest: // the handler answers each name once
+		q.Topics = slices.DeleteFunc(q.Topics, func(t kmsg.MetadataRequestTopic) bool {
+			return t.TopicID != [16]byte{} && r.is(entry{id: t.TopicID})
+		})
 	case *kmsg.DescribeGroupsRequest:
 		r.names(&q.Groups)
 	case *kmsg.ConsumerGroupDescribeRequest:

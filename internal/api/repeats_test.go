@@ -25,7 +25,7 @@ func TestDropRepeats(t *testing.T) {
 	if got := names(2); !slices.Equal(got, []string{"a", "a", "b"}) {
 		t.Errorf("a short request names %v", got)
 	}
-	if got := names(10_000); len(got) > answeredAlways+2 || got[len(got)-1] != "b" {
+	if got := names(10_000); len(got) > answeredRepeats+2 || got[len(got)-1] != "b" {
 		t.Errorf("a long request names %d groups, and %s last", len(got), got[len(got)-1])
 	}
 
@@ -38,7 +38,7 @@ func TestDropRepeats(t *testing.T) {
 			n += len(t.Partitions)
 		}
 	}
-	if n != answeredAlways+1 {
+	if n != answeredRepeats+1 {
 		t.Errorf("the partition is named %d times", n)
 	}
 }

@@ -182,11 +182,11 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	}
 	c.Body = slices.Clone(r.Body)
 	var body []byte
-	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+	p := &rpc.Pending{Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
 		switch {
 		case b.Replicas().Serving() || (body == nil && b.Pair.State().Role == pair.Frozen):
 			r.Body = c.Body
-			local(r)
+			return local(r)
 		case body != nil && b.HidesRefusal(r):
 			r.Response.Buf = append(r.Response.Buf, withoutRefusals(c.APIKey, c.APIVersion, body)...)
 		case body != nil:
@@ -197,6 +197,7 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		default: // franz-go takes an orderly close for a missing login, and fails its records
 			r.Response.None, r.Response.Close, r.Response.Reset = true, true, true
 		}
+		return nil
 	}}
 	b.Pair.Point(c, func(response []byte) { body = response; p.Complete() })
 	return p
@@ -253,7 +254,11 @@ func notCoordinator(r *rpc.Request, _ rpc.Handler) *rpc.Pending {
 // notLeader refuses each partition, also those that this cluster doesn't know yet.
 func (b *Broker) notLeader(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 	req := kmsg.RequestForKey(r.Key)
-	if !decode(r, req) {
+	if _, isFetch := req.(*kmsg.FetchRequest); isFetch { // a follower must not wait for memory
+		if !b.reserveFetch(r) || !read(r, req, r.Body) {
+			return nil
+		}
+	} else if !decode(r, req) {
 		return nil
 	}
 	own := false

@@ -28,6 +28,9 @@ func Trace(t *rpc.Table, kind Listener) {
 			}
 			r.Trace.WaitsFor, r.Trace.LongPoll = what, voluntary
 			if undecoded {
+				if !reserveDecoded(r, r.Body) {
+					return nil
+				}
 				req := key.Request()
 				req.SetVersion(r.Version)
 				if schema.ReadRequest(req, r.Body) == nil {

@@ -30,6 +30,8 @@ const (
 	// Open connections are checked after the image, so that a closed one can't log in again.
 	stageLogins
 	stageCoordinators
+	// Clients hear of the topics that they have asked for when the coordinators know them too.
+	stageCreations
 	stageController
 	stageMigration
 	// The heartbeat to the controller comes after all these because it may unfence this broker.

@@ -24,6 +24,69 @@ type autoCreation struct {
 	// logged is the time at which a topic's error was last logged. It prevents retrying clients
 	// from flooding the log.
 	logged map[string]time.Time
+	// waits has the requests that wait for each topic.
+	waits map[string]map[*topicWait]struct{}
+}
+
+// topicWait is a request that waits for topics.
+type topicWait struct {
+	missing int // guarded by autoCreation.mu
+	done    func()
+}
+
+// awaitTopics implements api.Broker.AwaitTopics.
+func (n *Node) awaitTopics(names []string, done func()) (cancel func()) {
+	a, w := &n.broker.creation, &topicWait{missing: len(names), done: done}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.waits == nil {
+		a.waits = map[string]map[*topicWait]struct{}{}
+	}
+	image := n.Image() // arrived sees any later one
+	for _, name := range names {
+		if a.waits[name] == nil {
+			a.waits[name] = map[*topicWait]struct{}{}
+		}
+		a.waits[name][w] = struct{}{}
+		if image.Topic(name) != nil {
+			a.settleLocked(name)
+		}
+	}
+	return func() { a.forget(w, names) }
+}
+
+func (a *autoCreation) forget(w *topicWait, names []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, name := range names {
+		delete(a.waits[name], w)
+		if len(a.waits[name]) == 0 {
+			delete(a.waits, name)
+		}
+	}
+}
+
+// settleLocked ends the waits for a topic that exists now, or could not be created.
+func (a *autoCreation) settleLocked(name string) {
+	for w := range a.waits[name] {
+		w.missing--
+		if w.missing == 0 {
+			w.done()
+		}
+	}
+	delete(a.waits, name)
+}
+
+// arrived ends the waits for the topics in an image. The controller creates a topic together with
+// its leaders.
+func (a *autoCreation) arrived(u *update) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for name := range a.waits {
+		if u.image.Topic(name) != nil {
+			a.settleLocked(name)
+		}
+	}
 }
 
 // logAgain is the minimum time between two log lines about the same topic.
@@ -82,6 +145,9 @@ func (n *Node) autoCreated(name string, err error) {
 	a, now := &n.broker.creation, time.Now()
 	a.mu.Lock()
 	delete(a.asking, name)
+	if err != nil {
+		a.settleLocked(name)
+	}
 	log := err != nil && now.Sub(a.logged[name]) >= logAgain
 	if log {
 		if len(a.logged) >= maxNotices || a.logged == nil {

@@ -34,6 +34,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quota/admission/admissionloop"
+	"github.com/highwater/highwater/internal/quota/budget"
 	"github.com/highwater/highwater/internal/standby/standbyloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -82,6 +83,7 @@ func (b *brokerSide) assemble(n *Node) {
 	clock := assembly.Clock{Now: time.Now, Unique: randomBytes, Parallel: storageloop.Parallel, Detach: b.detacher.Run}
 	b.assembled = assembly.New(brokerDisk{n}, clock, brokerNetwork{n}, assembly.Options{
 		ID: n.id, ClusterID: n.dirs.identity.clusterID, Config: n.Config, Image: n.Image, Log: n.log, Standby: b.standby,
+		SessionBytes: budget.Of(n.machine, n.static).Sessions,
 		RoleChanged: func(r *replica.Replica) {
 			b.coordinators.update(r)
 			b.tiers.update(r)
@@ -208,6 +210,7 @@ func (n *Node) startReplicas() {
 	b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // the shards wait for this
 	n.appliers[stageReplicas] = n.applyToReplicas
 	n.appliers[stageCoordinators] = func(u *update) { b.coordinators.metadataChanged(u.image, u.changes) }
+	n.appliers[stageCreations] = b.creation.arrived
 	b.judged.Store(b.replicas)
 }
 
@@ -309,6 +312,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Hints:                &b.hints,
 		AfterMetadata:        n.afterMetadata,
 		AutoCreate:           n.autoCreate,
+		AwaitTopics:          n.awaitTopics,
 		AskTransaction:       b.coordinators.verifier.Ask,
 		CoordinatorPartition: b.coordinators.partition,
 		ShareStates:          b.coordinators.shareStates,

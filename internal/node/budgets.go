@@ -37,6 +37,9 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 	b := budget.Of(m, c)
 	list := []Budget{
 		{Name: "requests", Bytes: max(b.Requests, 0)},
+		{Name: "decoded requests", Bytes: b.Decoded},
+		{Name: "answers", Bytes: b.Answers},
+		{Name: "largest decoded request or answer", Bytes: int64(b.MaxMemory)},
 		{Name: "TLS handshakes", Count: admission.HandshakesFor(m.Cores)},
 	}
 	if c.IsController {
@@ -57,7 +60,8 @@ func ListBudgets(m budget.Machine, c *config.Broker) ([]Budget, []budget.Shortfa
 		Budget{Name: "responses to fetchers", Bytes: b.Fetchers},
 		Budget{Name: "fetchers for each leader, with three brokers", Count: fetchersAmong(m, c, brokers) * len(c.LogDirs)})
 	if slots := c.MaxIncrementalFetchSessionCacheSlots(); slots > 0 {
-		list = append(list, Budget{Name: "fetch sessions of consumers", Count: slots})
+		list = append(list, Budget{Name: "fetch sessions of consumers", Count: slots},
+			Budget{Name: "memory of their sessions", Bytes: b.Sessions})
 	}
 	upload, threads := storeconf.UploadMemory(c), c.RemoteLogManagerCopierThreadPoolSize()
 	shortfalls := b.Shortfalls(c, upload, brokers)

@@ -28,6 +28,8 @@ func (n *Node) bind(ctx context.Context) error {
 	cfg := server.Config{
 		MaxRequestBytes: int32(c.SocketRequestMaxBytes()),
 		QueuedBytes:     n.budgets().Requests,
+		WorkBytes:       [...]int64{rpc.Decoded: n.budgets().Decoded, rpc.Answer: n.budgets().Answers},
+		MaxMemory:       n.budgets().MaxMemory,
 		Conversions:     n.budgets().Conversions,
 		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes", c.SocketSendBufferBytes()),
 		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes", c.SocketReceiveBufferBytes()),

@@ -92,6 +92,8 @@ type Options struct {
 	RoleChanged func(*replica.Replica)
 	// SegmentBytes, if not 0, is the size of all segments. No config of a broker allows small ones.
 	SegmentBytes int32
+	// SessionBytes is api.SessionMemory.Limit.
+	SessionBytes int64
 }
 
 // Broker connects a broker's replicas to its other parts. Call Registered and CreateReplicas, open
@@ -103,6 +105,8 @@ type Broker struct {
 	o        Options
 	replicas *replica.Set
 	run      logdirs.Run
+
+	sessionMemory api.SessionMemory
 
 	mu       sync.Mutex
 	sessions []*api.Sessions // of all listeners, also those that were removed
@@ -246,7 +250,24 @@ func (b *Broker) Handlers(h *api.Broker, sessions *rand.Rand) *api.Broker {
 func (b *Broker) addSessions(s *api.Sessions) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if len(b.sessions) == 0 {
+		b.sessionMemory.Limit, b.sessionMemory.Followed = b.o.SessionBytes, b.followed
+	}
+	s.Memory = &b.sessionMemory
 	b.sessions = append(b.sessions, s)
+}
+
+// followed implements api.SessionMemory.Followed. A follower that has restarted leaves its old
+// sessions behind for a while, so each counts twice.
+func (b *Broker) followed() (n int) {
+	image := b.o.Image()
+	for _, r := range b.replicas.All() {
+		if t := image.Topic(r.Partition().Topic); t != nil {
+			p, _ := t.Partition(r.Partition().Partition)
+			n += 2 * max(len(p.Replicas)-1, 0)
+		}
+	}
+	return n
 }
 
 // ExpireSessions closes the fetch sessions that nobody uses. Call it about once a minute, from any

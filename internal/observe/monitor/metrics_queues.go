@@ -4,6 +4,8 @@ import (
 	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/quota/admission"
+	"github.com/highwater/highwater/internal/transport/rpc"
+	"github.com/highwater/highwater/internal/transport/server"
 )
 
 // writeQueues writes Kafka's queues between its thread pools. Requests only queue under overload,
@@ -63,6 +65,24 @@ func (m *Monitor) writeGates(w *observe.Writer) {
 		Float(memory.Waited.Seconds())
 	w.Counter("highwater_conversion_memory_closed_connections_total", "Old consumers that were closed, because they stalled while others waited for their memory.").
 		Int(memory.Closed)
+	m.writeWorkMemory(w)
+}
+
+// writeWorkMemory writes the waits for the budgets of decoded requests and of answers.
+func (m *Monitor) writeWorkMemory(w *observe.Writer) {
+	byUse := func(f *observe.Family, value func(waiting int, totals server.MemoryWaits) float64) {
+		for use, name := range [...]string{rpc.Decoded: "decoded", rpc.Answer: "answer"} {
+			f.Float(value(m.node.Server.WorkWaits(rpc.Use(use))), w.Label("use", name))
+		}
+	}
+	byUse(w.Gauge("highwater_work_memory_waiting_connections", "Clients that wait for the memory of a large decoded request or answer."),
+		func(waiting int, _ server.MemoryWaits) float64 { return float64(waiting) })
+	byUse(w.Counter("highwater_work_memory_waits_total", "Requests that had to wait for that memory."),
+		func(_ int, t server.MemoryWaits) float64 { return float64(t.Waits) })
+	byUse(w.Counter("highwater_work_memory_waited_seconds_total", "The sum of the waits for that memory that have ended."),
+		func(_ int, t server.MemoryWaits) float64 { return t.Waited.Seconds() })
+	byUse(w.Counter("highwater_work_memory_closed_connections_total", "Clients that were closed, because they stalled while others waited for that memory."),
+		func(_ int, t server.MemoryWaits) float64 { return float64(t.Closed) })
 }
 
 // writeWaits writes the requests that would be in Kafka's purgatories.

@@ -82,6 +82,9 @@ func (p *Produce) Put() {
 	}
 }
 
+// Entries returns the number of topics and partitions in the request.
+func (p *Produce) Entries() int { return len(p.Topics) + len(p.partitions) }
+
 // KeptPartitions limits the memory of pooled messages. Messages with room for more partitions are
 // not returned to the pool.
 const KeptPartitions = 4096

@@ -46,6 +46,10 @@ type Budgets struct {
 	RemoteResponses int64
 	Fetchers        int64 // for the responses that a follower receives
 
+	Decoded, Answers int64 // for requests and answers that need much memory
+	MaxMemory        int   // for one of them, which may overdraw its budget
+	Sessions         int64 // for the fetch sessions of consumers, and again of followers
+
 	Conversions int // for old consumers, and again for old producers
 	// Each conversion may unpack UsualUnpacked bytes at once. One of them may unpack MaxUnpacked.
 	UsualUnpacked, MaxUnpacked int
@@ -64,6 +68,10 @@ const (
 	fetchersPart     = 4       // only used up by a follower that lags with many fetchers
 	perDecoder       = 1 << 30 // of the machine's memory
 )
+
+// One decoded request and one answer of this size fit into a node of 512 MiB together. The upper
+// bound keeps an answer within a frame.
+const maxMemoryPart, leastMaxMemory = 4, 32 << 20
 
 // A conversion was measured to take about nine times what it unpacks, with its copies and their
 // garbage. So these fractions, for consumers and again for producers, are a fifth of the memory.
@@ -88,7 +96,12 @@ const (
 func Of(m Machine, c *config.Broker) Budgets {
 	allTurns := max(m.Memory/usualUnpackedPart, leastUsualUnpacked)
 	conversions := min(int64(max(m.Cores/2, 1)), allTurns/leastUsualUnpacked)
+	memory := cmp.Or(m.Memory, unknownMemory)
 	return Budgets{
+		Decoded:         inFlight(memory) / 2,
+		Answers:         inFlight(memory),
+		MaxMemory:       int(min(max(memory/maxMemoryPart, leastMaxMemory), math.MaxInt32/2)),
+		Sessions:        inFlight(memory),
 		Requests:        requests(m, c),
 		Uploads:         max(m.Memory/uploadsPart, leastUploads),
 		RemoteCache:     remoteCache(m, c),
@@ -139,18 +152,22 @@ func UnpackingOfTool(m Machine) Unpacking {
 }
 
 // requests has no limit by default in Kafka, but its heap has a maximum size. This process would
-// grow until it is killed. usual is room for about 200 requests of the clients' default maximum
-// size. A request above the limit is still received, but alone.
+// grow until it is killed. A request above the limit is still received, but alone.
 func requests(m Machine, c *config.Broker) int64 {
-	const usual = 256 << 20
 	if _, set := c.Static("queued.max.request.bytes"); set {
 		return c.QueuedMaxRequestBytes()
 	}
 	if m.Memory == 0 {
-		return usual
+		return usualInFlight
 	}
-	return max(m.Memory/requestsPart, min(m.Memory/8, usual))
+	return inFlight(m.Memory)
 }
+
+// usualInFlight is room for about 200 requests of the clients' default maximum size.
+const usualInFlight = 256 << 20
+
+// inFlight returns the size of a budget that grows with the number of clients.
+func inFlight(memory int64) int64 { return max(memory/requestsPart, min(memory/8, usualInFlight)) }
 
 // A reader thread allows perDownload under way. With perReader in the cache, those bytes can also
 // be read ahead.

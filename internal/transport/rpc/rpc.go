@@ -30,6 +30,7 @@ type Request struct {
 	Body          []byte    // everything after the header
 	Size          int       // size of the whole frame in bytes, excluding its length field
 	Held          int       // bytes of queued.max.request.bytes that are taken until the handler returns
+	Needs         [Uses]int // the most bytes that it has passed to Reserve
 	Received      time.Time // after the wait for a turn, if there was one
 	Now           time.Time // time of the wake-up in which the handler or Finish is called
 	Forwarded     bool      // received in an Envelope from a broker
@@ -77,6 +78,10 @@ type Conn struct {
 	Converter Converter
 	// MaxConverted is the size at which a Finish with ConversionBytes should stop. 0 is no limit.
 	MaxConverted int
+	// Budgets may be nil. Handlers use Request.Reserve.
+	Budgets Budgets
+	// MaxMemory is the most that one decoded request, or one answer, may take. 0 is no limit.
+	MaxMemory int
 }
 
 // Reporter lets a node build one report at a time, because each may need many megabytes.

@@ -262,6 +262,16 @@ func (b *budget) takeAbove(n int, least int64) bool {
 	}
 }
 
+// overdraw takes n bytes that are in use already. release returns them.
+func (b *budget) overdraw(n int) {
+	b.available.Add(-int64(n))
+	if n > maxPooled {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.huge -= int64(n)
+	}
+}
+
 func (b *budget) release(n int) {
 	if !b.limited || n == 0 {
 		return

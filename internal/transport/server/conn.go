@@ -73,7 +73,7 @@ type conn struct {
 	// The queue of outstanding requests, oldest first. The head is a Pending.
 	head, tail *slot
 	queued     int
-	held       int   // total size in bytes of completed responses waiting in the queue
+	held       int   // bytes of the queue's completed responses, and what its requests need
 	spare      *slot // kept for the next request
 	stopped    bool  // handleFrames stopped before the last complete request because the connection was blocked
 	// holding is the newest request, if its Pending has Resume. It blocks later requests.
@@ -102,6 +102,7 @@ type conn struct {
 	turns  turns
 	holder holder
 
+	shares     shares // of its newest request
 	conversion conversionShare
 	credential credential
 
@@ -129,6 +130,7 @@ type slot struct {
 	node    wheelNode    // for the Pending's deadline
 	buf     []byte       // memory for a response that must wait; reused
 	next    *slot
+	needs   int            // its request's part of conn.held
 	notes   activity.Notes // reused
 	trace   *trace         // reused; only valid if req.Trace is set
 	// queuedAfter is the time from the request's arrival until it was queued, or 0.
@@ -160,7 +162,7 @@ const (
 	// Collected responses of at least this size are written even if there are more requests.
 	gather        = 64 << 10
 	keepResponse  = 4 << 10 // maximum memory that a slot keeps for a waiting response
-	holdResponses = 1 << 20 // if more bytes of responses are waiting behind a Pending, stop reading
+	holdResponses = 1 << 20 // if conn.held is more, stop reading
 	// Below this size, copying is cheaper than sendfile, because most responses contain other bytes
 	// after the range.
 	copyRange = 32 << 10
@@ -197,6 +199,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 		waking: make(chan struct{}, 1),
 	}
 	c.wakeFunc, c.info.Converter = c.wake, (*converter)(c)
+	c.info.Budgets, c.info.MaxMemory = (*reserver)(c), l.s.cfg.MaxMemory
 	c.info.Refusals, c.info.Reporter = l.s.refusals, (*reporter)(c)
 	c.info.LogCause = func(key int16, cause error) { c.s.causes.say(c.s.log, remote, key, cause) }
 	c.active.Store(stamp(time.Now()))
@@ -357,6 +360,7 @@ func (c *conn) end(err error) {
 	}
 	c.budget.forget(c)
 	c.releaseConversion()
+	c.releaseShares()
 	c.dropWindow()
 	if c.out != nil {
 		c.out.put()
@@ -457,7 +461,7 @@ func (m *muteWatch) due(time.Time) time.Time {
 // blocked reports whether no further request may currently be handled.
 func (c *conn) blocked() bool {
 	return c.closing != nil || c.holding != nil || c.queued >= c.s.cfg.MaxInFlight || c.held >= holdResponses ||
-		!c.mutedUntil.IsZero() || c.draining.Load()
+		!c.mutedUntil.IsZero() || c.draining.Load() || c.shares.any()
 }
 
 // awaitUnblocking parks a blocked connection with as little memory as possible.
@@ -718,6 +722,11 @@ func (c *conn) enqueue(s *slot) error {
 	}
 	c.tail = s
 	c.queued++
+	s.needs = 0
+	if !c.info.Node {
+		s.needs = s.req.Needs[rpc.Decoded]
+	}
+	c.held += s.needs
 	s.beginWait()
 	c.await(s)
 	return nil
@@ -806,6 +815,7 @@ func (c *conn) respondReady() error {
 			c.tail = nil
 		}
 		c.queued--
+		c.held -= s.needs
 		s.next = nil
 		var err error
 		if c.conversion.granted > 0 {

@@ -74,26 +74,16 @@ func (c *conn) reserveConversion(n int) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	// The wait must not keep the memory of producers, and a connection has only one claim.
-	c.budget.forget(c)
 	c.narrow()
-	b, windowFromReserve := c.s.conversions.budget, c.fromReserve
-	defer func() { c.fromReserve = windowFromReserve }()
-	defer c.wake() // park may have used up a wake-up that had another reason
-	for c.fromReserve = false; !b.try(c, n); {
-		if dead := c.dead.Load(); dead != nil {
-			b.forget(c)
-			return *dead
-		}
-		c.endTurn()
-		c.holder.begin(c.budget, c.budgeted)
-		c.park()
-		c.holder.end()
+	b := c.s.conversions.budget
+	got, err := c.awaitShare(b, n)
+	if err != nil {
+		return err
 	}
 	unsent := &c.s.conversions.unsent
 	limit := max((b.slowShare()-unsent.Load())/responsesInFreeSpace, smallResponse)
 	c.info.MaxConverted = int(limit)
-	c.conversion = conversionShare{granted: n, fromReserve: c.fromReserve, unsent: min(limit, int64(n))}
+	c.conversion = conversionShare{granted: n, fromReserve: got.fromReserve, unsent: min(limit, int64(n))}
 	unsent.Add(c.conversion.unsent)
 	return nil
 }

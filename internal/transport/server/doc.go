@@ -9,6 +9,8 @@
 //     and above 16 KB it waits for the node's budget (QueuedBytes, window.go).
 //   - A connection holds a part of that budget only while a request arrives or is handled. If
 //     others wait for it, clients that stall are closed (stalls.go).
+//   - Large decoded requests and large answers wait for budgets of their own, and hold their shares
+//     until the response is sent (work.go).
 //   - Connections stay within their file descriptors, and other nodes can still connect when these
 //     are used up (descriptors.go).
 //   - The handlers of a connection run one after the other, in the order of the requests, and the

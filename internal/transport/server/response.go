@@ -45,6 +45,10 @@ func (c *conn) put(s *slot) error {
 	c.answered(s)
 	c.traceResponse(s)
 	resp := &s.req.Response
+	if c.shares.any() && c.head == nil { // s is the newest request
+		c.holdResponse(resp)
+		defer c.releaseShares()
+	}
 	switch {
 	case resp.Fail != nil:
 		release(resp.Parts)

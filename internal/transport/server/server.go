@@ -70,6 +70,10 @@ type Config struct {
 	// Conversions is the number of conversions at a time for old consumers, and again for old
 	// producers. 0 means 1.
 	Conversions int
+	// WorkBytes has the budgets for decoded requests and for answers. <= 0 means no limit.
+	WorkBytes [rpc.Uses]int64
+	// MaxMemory is rpc.Conn.MaxMemory.
+	MaxMemory int
 	// turnGate returns the gate if a turn is needed now. Tests set it.
 	turnGate func(now time.Time) *admission.Gate
 	// Closed, if not nil, is called after each connection has been closed.
@@ -145,6 +149,7 @@ type Server struct {
 	// brokerListeners is the number of listeners that aren't the controller's.
 	brokerListeners atomic.Int32
 
+	work        [rpc.Uses]*budget // see work.go
 	conversions conversions
 	reports     *admission.Gate // see rpc.Reporter
 
@@ -220,6 +225,8 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s.budget, s.controllerBudget = s.newBudget("clients", cfg.QueuedBytes), s.newBudget("controller", cfg.QueuedBytes)
 	s.nodeBudget, s.loginBudget = s.newBudget("brokers", cfg.QueuedBytes/4), s.newBudget("logins", loginBytes)
+	s.work[rpc.Decoded] = s.newBudget("decoded requests", cfg.WorkBytes[rpc.Decoded])
+	s.work[rpc.Answer] = s.newBudget("answers", cfg.WorkBytes[rpc.Answer])
 	s.conversions = s.newConversions()
 	s.reports = admission.NewGate(1, time.Now)
 	s.refusals = newRefusalLog(log)

@@ -155,7 +155,10 @@ func (s *Server) ConversionShortage() (admission.MemoryShortage, bool) {
 
 // ConversionWaits returns how many old consumers wait for that memory now, and their totals.
 func (s *Server) ConversionWaits() (waiting int, totals MemoryWaits) {
-	b := s.conversions.budget
+	return s.conversions.budget.waits()
+}
+
+func (b *budget) waits() (waiting int, totals MemoryWaits) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.waitingLocked(), b.totals

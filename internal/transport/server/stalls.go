@@ -22,6 +22,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // These values are guesses.
@@ -47,6 +49,9 @@ type holder struct {
 	moved atomic.Int64           // bytes received and sent, at least while it held memory
 	// converted is its share of the budget for conversions, while it sends such a response.
 	converted atomic.Int64
+	// work has its shares for each rpc.Use, while it waits for its client.
+	work    [rpc.Uses]atomic.Int64
+	hasWork bool // only for the connection's goroutine
 }
 
 // begin must precede a wait for the client, and end must follow it.
@@ -61,6 +66,16 @@ func (h *holder) end() {
 	if h.of.Load() != nil {
 		h.of.Store(nil)
 	}
+	if h.hasWork {
+		h.setWork(&shares{})
+	}
+}
+
+func (h *holder) setWork(s *shares) {
+	h.hasWork = s.any()
+	for use := range s {
+		h.work[use].Store(int64(s[use].bytes))
+	}
 }
 
 // awaitClient begins a wait for the client. A claim counts too, because it may be granted while
@@ -71,11 +86,14 @@ func (c *conn) awaitClient() {
 		bytes += c.claim.bytes
 	}
 	c.holder.begin(c.budget, bytes)
+	if c.shares.any() {
+		c.holder.setWork(&c.shares)
+	}
 }
 
 // countMoved counts bytes of plaintext. With TLS the cork counts, because it sees parts of records.
 func (c *conn) countMoved(n int) {
-	if c.cork == nil && (c.budgeted > 0 || c.conversion.response > 0) {
+	if c.cork == nil && (c.budgeted > 0 || c.conversion.response > 0 || c.shares.any()) {
 		c.holder.moved.Add(int64(n))
 	}
 }
@@ -188,11 +206,16 @@ func (s *Server) watch(b *budget, user string) {
 func (s *Server) sightings(b *budget) (all []sighting) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	use := slices.Index(s.work[:], b)
 	for c := range s.conns {
 		switch h, converted := &c.holder, c.holder.converted.Load(); {
 		case c.dead.Load() != nil:
 		case h.of.Load() == b:
 			all = append(all, sighting{c, h.bytes.Load(), h.moved.Load()})
+		case use >= 0:
+			if bytes := h.work[use].Load(); bytes > 0 {
+				all = append(all, sighting{c, bytes, h.moved.Load()})
+			}
 		case b == s.conversions.budget && converted > 0:
 			all = append(all, sighting{c, converted, h.moved.Load()})
 		}

@@ -4,6 +4,7 @@ package api
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -35,6 +36,10 @@ var rules = []rule{
 		file: "batches.jsonl.gz", key: 0, apply: foreseen,
 	},
 	{why: "as above", file: "requests.jsonl.gz", key: 0, apply: foreseen},
+	{
+		why:  "Metadata waits briefly for a topic that it creates; Kafka answers UNKNOWN_TOPIC_OR_PARTITION first",
+		file: "requests.jsonl.gz", key: 3, apply: alreadyCreated,
+	},
 	{
 		why:  "configs of our own are described like the others",
 		file: "requests.jsonl.gz", key: 32,
@@ -74,6 +79,24 @@ func foreseen(want, got map[string]any) (used bool) {
 		w[field] = g[field]
 	}
 	return true
+}
+
+// alreadyCreated accepts a description of the topics that the steps create by asking for them.
+func alreadyCreated(want, got map[string]any) (used bool) {
+	for _, w := range list(want["Topics"]) {
+		w := w.(map[string]any)
+		name, _ := w["Topic"].(string)
+		if w["ErrorCode"] != 3.0 || !(strings.HasPrefix(name, "asked") || name == "data.v" || name == "data_v") {
+			continue
+		}
+		for _, g := range list(got["Topics"]) {
+			if g := g.(map[string]any); g["Topic"] == name && g["ErrorCode"] == 0.0 && len(list(g["Partitions"])) > 0 {
+				maps.Copy(w, g)
+				used = true
+			}
+		}
+	}
+	return used
 }
 
 func list(x any) []any { l, _ := x.([]any); return l }

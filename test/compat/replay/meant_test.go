@@ -51,6 +51,7 @@ var meantByNode = []meant{
 	{`^fetch limits: .*"partitionMaxBytes":-1`, "A negative limit counts as the smallest."},
 	{`^(fetch a consumer that says it is a replica|offsets an open transaction): .*"isolationLevel":[57]`, "An unknown isolation level counts as read_uncommitted."},
 	{`^fetch (waiting for a topic that goes away|a topic appears in a session): `, "An error comes with an empty list of aborted transactions."},
+	{`^metadata topics that are made when asked for v\d+: .*u_x`, "The answer waits briefly for a topic that its request creates."},
 	{`^metadata partitions page by page: .*"name":""`, "An empty name gets INVALID_TOPIC_EXCEPTION."},
 	{`^offsets records without a time: `, "A record without a time is not the newest."},
 	{`^(offsets (deleted records v.|records within a batch)|random-produce times and codecs (14|42)): .*"timestamp":-3,`, "A deleted record is not the newest."},

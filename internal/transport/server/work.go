@@ -1,0 +1,102 @@
+package server
+
+// This file limits the memory of decoded requests and of answers (rpc.Request.Reserve). The rules
+// keep the waits finite:
+//
+//  1. A connection handles no further request while it has a share. So a share belongs to its
+//     newest request, and a connection never waits for itself.
+//  2. The finished response replaces the shares with one of its own size, until it is sent.
+//  3. A share counts as at most half of its budget. Such a request works alone among the large
+//     ones, and the small ones go on beside it.
+//  4. stalls.go closes the connections whose clients keep shares from others.
+//  5. Other brokers take no shares.
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/transport/rpc"
+)
+
+// share is what a connection has taken from a budget.
+type share struct {
+	bytes       int
+	fromReserve bool
+}
+
+// shares has a connection's share for each rpc.Use.
+type shares [rpc.Uses]share
+
+func (s *shares) any() bool { return s[rpc.Decoded].bytes|s[rpc.Answer].bytes != 0 }
+
+// reserver implements rpc.Budgets.
+type reserver conn
+
+func (r *reserver) Reserve(use rpc.Use, bytes int) (time.Time, error) {
+	c := (*conn)(r)
+	b := c.s.work[use]
+	if !b.limited || c.info.Node || c.shares[use].bytes > 0 {
+		return c.now, nil
+	}
+	// A request that waits here doesn't hang.
+	if p := c.progress; p != nil {
+		p.begun.Add(-1)
+		defer p.begun.Add(1)
+	}
+	if n := int64(c.inHandler); n > 0 {
+		c.s.cfg.Progress.Large.inHandlers.Add(-n)
+		defer c.s.cfg.Progress.Large.inHandlers.Add(n)
+	}
+	class := c.turns.class
+	got, err := c.awaitShare(b, b.capped(bytes))
+	c.shares[use] = got
+	c.takeTurn(class)
+	return c.now, err
+}
+
+// capped applies rule 3.
+func (b *budget) capped(bytes int) int { return max(min(bytes, int(b.half)), 1) }
+
+// awaitShare waits for n bytes of another budget than that of the window.
+func (c *conn) awaitShare(b *budget, n int) (share, error) {
+	c.budget.forget(c) // a connection has only one claim
+	windowFromReserve := c.fromReserve
+	defer func() { c.fromReserve = windowFromReserve }()
+	waited := false
+	for c.fromReserve = false; !b.try(c, n); waited = true {
+		if dead := c.dead.Load(); dead != nil {
+			b.forget(c)
+			return share{}, *dead
+		}
+		c.endTurn()
+		c.holder.begin(c.budget, c.budgeted) // the wait must not keep the memory of producers
+		c.park()
+		c.holder.end()
+	}
+	if waited {
+		c.wake() // park may have used up a wake-up that had another reason
+	}
+	return share{n, c.fromReserve}, nil
+}
+
+// holdResponse applies rule 2. The new share may overdraw its budget.
+func (c *conn) holdResponse(resp *rpc.Response) {
+	use := rpc.Answer
+	if c.shares[use].bytes == 0 {
+		use = rpc.Decoded
+	}
+	b := c.s.work[use]
+	n := b.capped(resp.InMemory())
+	b.overdraw(n)
+	c.releaseShares()
+	c.shares[use] = share{bytes: n}
+}
+
+func (c *conn) releaseShares() {
+	for use, s := range c.shares {
+		c.s.work[use].releaseTo(s.fromReserve, s.bytes)
+	}
+	c.shares = shares{}
+}
+
+// WorkWaits returns how many connections wait for the memory of a use now, and their totals.
+func (s *Server) WorkWaits(use rpc.Use) (waiting int, totals MemoryWaits) { return s.work[use].waits() }
