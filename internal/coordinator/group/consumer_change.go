@@ -165,7 +165,7 @@ func (c *consumerChange) assign() (assignor.Assignment, int32, error) {
 		}
 		return g.target[old.id]
 	}
-	if g.targetEpoch >= c.epoch || assignedRecently(c.now, g.targetTime, c.s.timing(g.id, assignmentInterval)) {
+	if g.targetEpoch >= c.epoch || c.s.assignedRecently(c.now, g.id, g.targetTime, assignmentInterval) {
 		return mine(), g.targetEpoch, nil
 	}
 
@@ -204,15 +204,42 @@ func (c *consumerChange) assign() (assignor.Assignment, int32, error) {
 	}
 	c.add(&schema.ConsumerGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		&schema.ConsumerGroupTargetAssignmentMetadataValue{AssignmentEpoch: c.epoch, AssignmentTimestamp: c.now.UnixMilli()})
-	c.s.note(c.now, c.g.id, "computed a new assignment", "epoch", c.epoch)
+	c.s.noteAssigned(c.now, g.id, c.epoch)
 	return target, c.epoch, nil
 }
 
-// assignedRecently reports whether a target assignment is younger than interval. Its time may be in
-// the future if another coordinator computed it, because clocks can differ.
-func assignedRecently(now time.Time, targetTime int64, interval time.Duration) bool {
+// noteAssigned notes that the current operation, which began at start, has computed an assignment.
+//
+// The interval until the next one counts from the end of that work. Otherwise an assignment that
+// takes longer than the interval would be followed by another for each waiting member, and no other
+// group would get a turn. A shard has no clock, so it learns the end from a timer that is due.
+func (s *Shard) noteAssigned(start time.Time, group string, epoch int32) {
+	s.note(start, group, "computed a new assignment", "epoch", epoch)
+	s.timers.Set(timer{kind: assignmentEnd, group: group}, start, func(end time.Time) coordinator.Result {
+		var targetTime *int64
+		switch g := s.groups[group].(type) {
+		case *consumerGroup:
+			targetTime = &g.targetTime
+		case *shareGroup:
+			targetTime = &g.targetTime
+		case *streamsGroup:
+			targetTime = &g.targetTime
+		}
+		if inEffect := targetTime != nil && *targetTime == start.UnixMilli(); inEffect {
+			*targetTime = end.UnixMilli()
+		}
+		return coordinator.Result{}
+	})
+}
+
+// assignedRecently reports whether a group's target assignment is younger than its interval. Its
+// time may be in the future if another coordinator computed it, because clocks can differ.
+func (s *Shard) assignedRecently(now time.Time, group string, targetTime int64, interval timing) bool {
 	age := now.Sub(time.UnixMilli(targetTime))
-	return targetTime != 0 && 0 <= age && age < interval
+	if s.timers.Has(timer{kind: assignmentEnd, group: group}) {
+		age = 0
+	}
+	return targetTime != 0 && 0 <= age && age < s.timing(group, interval)
 }
 
 // assignorInput creates an assignor's input from the members. Members that subscribe to the same
@@ -224,46 +251,56 @@ func assignedRecently(now time.Time, targetTime int64, interval time.Duration) b
 func (s *Shard) assignorInput(g *consumerGroup, members []*consumerMember) *assignor.Group {
 	in := &assignor.Group{Members: make([]assignor.Member, len(members)), Partitions: map[kafka.TopicID]int32{}, Same: true}
 	first := members[0]
-	// earlier has the last member with each outline, whose list an equal subscription shares.
-	type outline struct {
-		regex, firstName string
-		names            int
-	}
-	earlier := map[outline]int{}
+	lists := sharedLists{}
 	for i, m := range members {
 		x := &in.Members[i]
 		x.ID, x.InstanceID = m.id, deref(m.InstanceID)
-		key := outline{regex: m.regex(), names: len(m.SubscribedTopicNames)}
-		if key.names > 0 {
-			key.firstName = m.SubscribedTopicNames[0]
-		}
-		if j, ok := earlier[key]; ok && slices.Equal(m.SubscribedTopicNames, members[j].SubscribedTopicNames) {
-			x.Topics = in.Members[j].Topics
-			continue
-		}
-		earlier[key] = i
-		// As in Kafka, members using both names and a regular expression are never considered
-		// equal.
-		in.Same = in.Same && m.regex() == first.regex() && slices.Equal(m.SubscribedTopicNames, first.SubscribedTopicNames) &&
-			(m.regex() == "" || len(m.SubscribedTopicNames) == 0)
-		add := func(name string) {
-			if t := s.image.Topic(name); t != nil {
-				x.Topics = append(x.Topics, t.ID)
-				in.Partitions[t.ID] = int32(t.Len())
+		x.Topics = lists.of(m.regex(), m.SubscribedTopicNames, func() (ids []kafka.TopicID) {
+			// As in Kafka, members using both names and a regular expression are never considered
+			// equal.
+			in.Same = in.Same && m.regex() == first.regex() && slices.Equal(m.SubscribedTopicNames, first.SubscribedTopicNames) &&
+				(m.regex() == "" || len(m.SubscribedTopicNames) == 0)
+			names := m.SubscribedTopicNames
+			if r := g.resolved[m.regex()]; r != nil {
+				names = slices.Concat(names, r.Topics)
 			}
-		}
-		for _, name := range m.SubscribedTopicNames {
-			add(name)
-		}
-		if r := g.resolved[m.regex()]; r != nil {
-			for _, name := range r.Topics {
-				add(name)
+			for _, name := range names {
+				if t := s.image.Topic(name); t != nil {
+					ids, in.Partitions[t.ID] = append(ids, t.ID), int32(t.Len())
+				}
 			}
-		}
-		slices.SortFunc(x.Topics, kafka.TopicID.Compare)
-		x.Topics = slices.Compact(x.Topics)
+			return ids
+		})
 	}
 	return in
+}
+
+// sharedLists lets the members with equal subscriptions share one list of topic ids. It has the
+// last subscription with each outline.
+type sharedLists map[subscriptionOutline]sharedList
+
+type subscriptionOutline struct {
+	regex, firstName string
+	names            int
+}
+
+type sharedList struct {
+	names []string
+	ids   []kafka.TopicID
+}
+
+// of returns the distinct ids of a subscription in ascending order. It calls find if it lacks them.
+func (l sharedLists) of(regex string, names []string, find func() []kafka.TopicID) []kafka.TopicID {
+	key := subscriptionOutline{regex: regex, names: len(names)}
+	if len(names) > 0 {
+		key.firstName = names[0]
+	}
+	if list, ok := l[key]; !ok || !slices.Equal(list.names, names) {
+		ids := find()
+		slices.SortFunc(ids, kafka.TopicID.Compare)
+		l[key] = sharedList{names, slices.Compact(ids)}
+	}
+	return l[key].ids
 }
 
 // assignorOf returns the name of the assignor that a group with these votes uses.

@@ -61,6 +61,8 @@ const (
 	expireOffsets timerKind = iota // per shard
 	moveOffsets                    // per shard
 
+	assignmentEnd // per group; see noteAssigned
+
 	classicSession // per member
 	classicJoin    // per group: deadline for joining
 	classicSync    // per group: deadline for requesting assignments

@@ -178,20 +178,23 @@ func (s *Shard) hasUnassigned(g *shareGroup) bool {
 // epoch.
 func (c *shareChange) assign() (mine assignor.Assignment, epoch int32) {
 	g := c.g
-	if g.targetEpoch >= c.epoch || assignedRecently(c.now, g.targetTime, c.s.timing(g.id, shareAssignmentInterval)) {
+	if g.targetEpoch >= c.epoch || c.s.assignedRecently(c.now, g.id, g.targetTime, shareAssignmentInterval) {
 		return g.target[c.id], g.targetEpoch
 	}
 	members := maps.Clone(g.members)
 	members[c.id] = &c.m
 	in, ready := &assignor.Group{Same: true}, map[kafka.TopicID][]int32{}
+	lists := sharedLists{}
 	for _, id := range sortedKeys(members) {
 		x, names := assignor.Member{ID: id, Before: g.target[id]}, members[id].SubscribedTopicNames
-		for _, name := range names {
-			if t := c.s.image.Topic(name); t != nil {
-				x.Topics, ready[t.ID] = append(x.Topics, t.ID), g.stored[t.ID].initialized
+		x.Topics = lists.of("", names, func() (ids []kafka.TopicID) {
+			for _, name := range names {
+				if t := c.s.image.Topic(name); t != nil {
+					ids, ready[t.ID] = append(ids, t.ID), g.stored[t.ID].initialized
+				}
 			}
-		}
-		slices.SortFunc(x.Topics, kafka.TopicID.Compare)
+			return ids
+		})
 		in.Members, in.Same = append(in.Members, x), in.Same && len(names) == len(c.topics)
 	}
 	for i, a := range assignor.Simple(in, ready) {
@@ -206,7 +209,7 @@ func (c *shareChange) assign() (mine assignor.Assignment, epoch int32) {
 	}
 	c.add(&schema.ShareGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		&schema.ShareGroupTargetAssignmentMetadataValue{AssignmentEpoch: c.epoch, AssignmentTimestamp: c.now.UnixMilli()})
-	c.s.note(c.now, c.g.id, "computed a new assignment", "epoch", c.epoch)
+	c.s.noteAssigned(c.now, g.id, c.epoch)
 	return mine, c.epoch
 }
 

@@ -89,7 +89,7 @@ func (c *streamsChange) assign() (streams.Tasks, int32) {
 	case c.s.timers.Has(timer{kind: streamsDelay, group: g.id}):
 		c.notify(streams.AssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	case g.targetEpoch >= c.epoch:
-	case assignedRecently(c.now, g.targetTime, c.s.timing(g.id, streamsAssignmentInterval)):
+	case c.s.assignedRecently(c.now, g.id, g.targetTime, streamsAssignmentInterval):
 		// Java's client takes this status for "not ready", and stops processing its tasks.
 		if len(c.m.Assigned) == 0 {
 			c.notify(streams.AssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
@@ -126,7 +126,7 @@ func (s *Shard) assignTasks(now time.Time, g *streamsGroup, epoch int32, members
 			out = append(out, coordinator.Record{Key: &schema.StreamsGroupTargetAssignmentMemberKey{GroupID: g.id, MemberID: ids[i]}, Value: tasks.TargetRecord()})
 		}
 	}
-	s.note(now, g.id, "computed a new assignment", "epoch", epoch)
+	s.noteAssigned(now, g.id, epoch)
 	return append(out, coordinator.Record{Key: &schema.StreamsGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		Value: &schema.StreamsGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: now.UnixMilli()}})
 }
