@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"iter"
+	"math/bits"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -35,14 +36,37 @@ type TopicChange struct {
 	// Former is set with Created if the previous image had this ID too. It is the name there.
 	Former string
 
-	partitions sortedSet[int32]
+	partitions, moved bitSet
 }
 
 // Partitions yields the numbers of the new or changed partitions in ascending order. It yields none
 // if the whole topic was created or deleted.
-//
-//go:noinline
-func (t *TopicChange) Partitions() iter.Seq[int32] { return keys(&t.partitions) }
+func (t *TopicChange) Partitions() iter.Seq[int32] { return t.partitions.all }
+
+// Moved yields those of Partitions that are new, or may have another leader or other replicas.
+func (t *TopicChange) Moved() iter.Seq[int32] { return t.moved.all }
+
+// bitSet is a set of partition numbers.
+type bitSet []uint64
+
+func (s *bitSet) add(n int32) {
+	if missing := int(n/64) + 1 - len(*s); missing > 0 {
+		*s = append(*s, make([]uint64, missing)...)
+	}
+	(*s)[n/64] |= 1 << (n % 64)
+}
+
+func (s bitSet) has(n int32) bool { return int(n/64) < len(s) && s[n/64]&(1<<(n%64)) != 0 }
+
+func (s bitSet) all(yield func(int32) bool) {
+	for i, word := range s {
+		for ; word != 0; word &= word - 1 {
+			if !yield(int32(64*i + bits.TrailingZeros64(word))) {
+				return
+			}
+		}
+	}
+}
 
 // ScramID identifies a SCRAM credential.
 type ScramID struct {
@@ -165,7 +189,7 @@ func (c *Changes) topicDeleted(id kafka.TopicID, name string) {
 	writing(&c.topics).Set(keyOf(id), &TopicChange{ID: id, Name: name, Deleted: true})
 }
 
-func (c *Changes) partitionChanged(topic *Topic, partition int32) {
+func (c *Changes) partitionChanged(topic *Topic, partition int32, moved bool) {
 	t := c.last
 	if t == nil || t.ID != topic.ID {
 		var ok bool
@@ -175,8 +199,12 @@ func (c *Changes) partitionChanged(topic *Topic, partition int32) {
 		}
 		c.last = t
 	}
-	if !t.Created {
-		insert(&t.partitions, partition)
+	if t.Created {
+		return
+	}
+	t.partitions.add(partition)
+	if moved {
+		t.moved.add(partition)
 	}
 }
 
@@ -192,10 +220,9 @@ func (c *Changes) add(later *Changes) {
 		case t.Deleted:
 			c.topicDeleted(t.ID, t.Name)
 		default:
-			reading(&t.partitions).Scan(func(p int32, _ struct{}) bool {
-				c.partitionChanged(&Topic{ID: t.ID, Name: t.Name}, p)
-				return true
-			})
+			for p := range t.Partitions() {
+				c.partitionChanged(&Topic{ID: t.ID, Name: t.Name}, p, t.moved.has(p))
+			}
 		}
 		return true
 	})

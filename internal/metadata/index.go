@@ -22,6 +22,13 @@ type Index struct {
 	topics  []*Topic // by number; nil at the numbers in free
 	numbers map[kafka.TopicID]int32
 	free    []int32
+	// copies has the numbers of the topics that the Delta has created or copied since dropCopies.
+	copies map[int32]bool
+
+	// ranks spare most comparisons of names. A topic's rank, by its number, is never above that of
+	// a topic with a later name. A new topic shares the rank of the one before it, until rank runs.
+	ranks    []int32
+	unranked int // how many topics were created since then
 
 	byBroker map[kafka.BrokerID]*keySet // has no empty sets
 	byTrait  [8]keySet                  // by the number of the trait's bit
@@ -57,10 +64,14 @@ func (d *Delta) NewIndex(classify func(*Partition) Traits) *Index {
 func (x *Index) build() {
 	img := x.delta.img
 	x.topics, x.numbers, x.free = make([]*Topic, 0, img.NumTopics()), make(map[kafka.TopicID]int32, img.NumTopics()), nil
+	x.ranks, x.unranked = make([]int32, 0, img.NumTopics()), 0
+	x.copies = map[int32]bool{}
 	x.byBroker, x.byTrait = map[kafka.BrokerID]*keySet{}, [8]keySet{}
 	var brokers []kafka.BrokerID
 	for t := range img.Topics() {
-		key := indexKey{topic: x.number(t)}
+		key := indexKey{topic: int32(len(x.topics))}
+		x.topics, x.ranks, x.numbers[t.ID] = append(x.topics, t), append(x.ranks, key.topic), key.topic
+		x.copies[key.topic] = true // an aborted transaction may return to the Delta's own ones
 		for key.partition, x.scratch = range t.Partitions() {
 			brokers = appendInvolved(brokers[:0], &x.scratch)
 			for _, id := range brokers {
@@ -189,17 +200,18 @@ func (x *Index) setPartition(t *Topic, id int32, p *Partition) error {
 	if err := t.set(id, p, x.delta.token); err != nil {
 		return err
 	}
-	x.update(indexKey{x.number(t), id}, before, x.read(t, id, buf[1][:0]))
+	x.update(indexKey{x.numbers[t.ID], id}, before, x.read(t, id, buf[1][:0]))
 	return nil
 }
 
 func (x *Index) removeTopic(t *Topic) {
-	number := x.number(t)
+	number := x.numbers[t.ID]
 	var buf [8]kafka.BrokerID
 	for id := range t.Partitions() {
 		x.update(indexKey{number, id}, x.read(t, id, buf[:0]), indexed{})
 	}
 	delete(x.numbers, t.ID)
+	delete(x.copies, number)
 	x.topics[number], x.free = nil, append(x.free, number)
 }
 
@@ -235,20 +247,53 @@ func (x *Index) setTraits(key indexKey, which, traits Traits) {
 	}
 }
 
-// number returns the number of a topic, which it assigns if necessary. It also keeps t, because a
-// Delta copies a topic before the first change.
-func (x *Index) number(t *Topic) int32 {
+// putTopic notes a topic that the Delta has just stored: a new one, or the copy for a change.
+func (x *Index) putTopic(t *Topic) {
 	n, known := x.numbers[t.ID]
 	if !known {
-		if last := len(x.free) - 1; last >= 0 {
-			n, x.free = x.free[last], x.free[:last]
-		} else {
-			n, x.topics = int32(len(x.topics)), append(x.topics, nil)
-		}
-		x.numbers[t.ID] = n
+		n = x.addTopic(t)
 	}
-	x.topics[n] = t
+	x.topics[n], x.copies[n] = t, true
+}
+
+// addTopic gives a new topic its number and its rank.
+func (x *Index) addTopic(t *Topic) (n int32) {
+	if last := len(x.free) - 1; last >= 0 {
+		n, x.free = x.free[last], x.free[:last]
+	} else {
+		n, x.topics, x.ranks = int32(len(x.topics)), append(x.topics, nil), append(x.ranks, 0)
+	}
+	x.numbers[t.ID], x.ranks[n] = n, 0
+	reading(&x.delta.img.topics).Descend(t.Name, func(_ string, before *Topic) bool {
+		x.ranks[n] = x.ranks[x.numbers[before.ID]]
+		return before == t
+	})
+	x.unranked++
+	if x.unranked > len(x.numbers)/rankCost {
+		x.rank()
+	}
 	return n
+}
+
+// rankCost is how many topics are ranked for each new one, on average. The value is a guess.
+const rankCost = 8
+
+// rank gives each topic a rank of its own.
+func (x *Index) rank() {
+	var next int32
+	for t := range x.delta.img.Topics() {
+		x.ranks[x.numbers[t.ID]] = next
+		next++
+	}
+	x.unranked = 0
+}
+
+// dropCopies replaces the Delta's former topics with those of the image that it now shares.
+func (x *Index) dropCopies() {
+	for n := range x.copies { // any order
+		x.topics[n] = x.delta.img.TopicByID(x.topics[n].ID)
+	}
+	x.copies = map[int32]bool{}
 }
 
 func (x *Index) setOf(id kafka.BrokerID) *keySet {
@@ -263,6 +308,9 @@ func (x *Index) setOf(id kafka.BrokerID) *keySet {
 func (x *Index) compare(a, b indexKey) int {
 	if a.topic == b.topic {
 		return cmp.Compare(a.partition, b.partition)
+	}
+	if order := cmp.Compare(x.ranks[a.topic], x.ranks[b.topic]); order != 0 {
+		return order
 	}
 	return strings.Compare(x.topics[a.topic].Name, x.topics[b.topic].Name)
 }

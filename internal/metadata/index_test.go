@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -119,4 +120,47 @@ func compareWithScan(x *Index, s Selection) error {
 		return fmt.Errorf("brokers %v, want %v", x.Brokers(), want)
 	}
 	return nil
+}
+
+// A controller's Delta shares the topics of a committed image, but only if that is level with it.
+func TestShare(t *testing.T) {
+	working, committed := NewDelta(Empty()), NewDelta(Empty())
+	x, img := working.NewIndex(func(*Partition) Traits { return 0 }), working.Image()
+	at := Provenance{Epoch: 1}
+	write := func(records ...schema.Record) *Image {
+		t.Helper()
+		for _, r := range records {
+			at.Offset++
+			if err := errors.Join(working.Replay(at, r), committed.Replay(at, r)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		working.DropChanges()
+		image, _ := committed.Apply()
+		return image
+	}
+	f := func(image *Image, wantShared bool) {
+		t.Helper()
+		working.Share(image)
+		if shared := img.Topic("a") == image.Topic("a"); shared != wantShared || working.Image() != img {
+			t.Fatalf("shared is %v, want %v", shared, wantShared)
+		}
+		if err := compareWithScan(x, Selection{Brokers: []kafka.BrokerID{1}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lead := func(leader int32) schema.Record {
+		return change(1, 0, func(r *schema.PartitionChangeRecord) { r.Leader = leader })
+	}
+	first := write(&schema.TopicRecord{Name: "a", TopicID: id(1)}, partition(1, 0, 1, 2))
+	f(first, true)
+	second := write(lead(2))
+	if p, _ := first.Topic("a").Partition(0); p.Leader != 1 {
+		t.Fatal("a record has changed the shared image")
+	}
+	f(first, false)
+	otherLog := *second
+	otherLog.provenance.Epoch++
+	f(&otherLog, false)
+	f(write(&schema.TopicRecord{Name: "b", TopicID: id(2)}, partition(2, 0, 1), &schema.RemoveTopicRecord{TopicID: id(2)}), true)
 }

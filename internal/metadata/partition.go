@@ -123,7 +123,9 @@ type Topic struct {
 }
 
 // token marks the objects that a Delta has created and may therefore modify in place.
-type token struct{ _ byte }
+type token struct {
+	chunks []*chunk // those that it marks, until they are trimmed or nobody will trim them
+}
 
 const (
 	// A broker's failure changes a few partitions in most topics, and every node copies their
@@ -139,7 +141,7 @@ const (
 
 // chunk holds up to chunkSize partitions in three allocations without pointers. This leaves nothing
 // for the garbage collector to scan, even with a million partitions. The elements of ids and dirs
-// are never overwritten, so the copies of a chunk can share them.
+// are never overwritten, so the copies of a chunk can share its dirs.
 type chunk struct {
 	owner *token
 	slots []slot
@@ -195,6 +197,12 @@ func (t *Topic) Partition(id int32) (p Partition, ok bool) {
 		return Partition{}, false
 	}
 	return c.get(i), true
+}
+
+// places reports whether a partition exists, and has the leader and the replicas of p.
+func (t *Topic) places(id int32, p *Partition) bool {
+	now, ok := t.Partition(id)
+	return ok && now.Leader == p.Leader && slices.Equal(now.Replicas, p.Replicas)
 }
 
 // Has reports whether a partition exists.
@@ -299,9 +307,26 @@ func (c *chunk) put(i int, p *Partition) error {
 	return nil
 }
 
-// copy returns a copy of the chunk that owner may modify.
+// copy returns a copy of the chunk that owner may modify. Its ids have as much free space as trim
+// tolerates, which is usually enough for one change.
 func (c *chunk) copy(owner *token) *chunk {
-	return &chunk{owner: owner, slots: slices.Clone(c.slots), ids: slices.Clip(c.ids), dirs: slices.Clip(c.dirs)}
+	ids := append(make([]kafka.BrokerID, 0, len(c.ids)+len(c.ids)/8), c.ids...)
+	return owner.mark(&chunk{slots: slices.Clone(c.slots), ids: ids, dirs: slices.Clip(c.dirs)})
+}
+
+// newChunk returns an empty chunk to become number n. It probably gets as full as the one before.
+func (t *Topic) newChunk(n int, owner *token) *chunk {
+	c := new(chunk)
+	if n > 0 && t.chunks[n-1] != nil {
+		like := t.chunks[n-1]
+		c.slots, c.ids, c.dirs = make([]slot, 0, len(like.slots)), make([]kafka.BrokerID, 0, len(like.ids)), make([]kafka.DirectoryID, 0, len(like.dirs))
+	}
+	return owner.mark(c)
+}
+
+func (t *token) mark(c *chunk) *chunk {
+	c.owner, t.chunks = t, append(t.chunks, c)
+	return c
 }
 
 // compact replaces ids and dirs with arrays that have only what the slots refer to. It does so for
@@ -349,7 +374,7 @@ func (t *Topic) set(id int32, p *Partition, owner *token) error {
 	c := t.chunks[n]
 	switch {
 	case c == nil:
-		c = &chunk{owner: owner}
+		c = t.newChunk(n, owner)
 		t.chunks[n] = c
 	case c.owner != owner:
 		c = c.copy(owner)

@@ -48,10 +48,11 @@ func (l *sameHash) with(id kafka.TopicID, t *Topic) sameHash {
 // setTopicByID stores t under an ID, or removes the ID if t is nil.
 func (i *Image) setTopicByID(id kafka.TopicID, t *Topic) {
 	tree, hash := writing(&i.topicsByID), hashOf(id)
-	old, _ := tree.Get(hash)
-	if next := old.with(id, t); next.topic != nil {
-		tree.Set(hash, next)
-	} else {
+	alone := sameHash{topic: t}
+	old, _ := tree.Set(hash, alone) // nearly always right, and one search less
+	if next := old.with(id, t); next.topic == nil {
 		tree.Delete(hash)
+	} else if next != alone {
+		tree.Set(hash, next)
 	}
 }

@@ -16,6 +16,8 @@ type stage int
 const (
 	// The ACLs come first, so that a new topic is never served under older ones.
 	stageACLs stage = iota
+	// The controller can share an image only until its next decision.
+	stageSharing
 	// This comes before the stages that can be slow, so that new leaders hear from this broker.
 	stageLiveness
 	stageQuotas
@@ -93,7 +95,8 @@ func (n *Node) applyToReplicas(u *update) {
 	}
 	n.logTopics(u.old, u.image, u.changes)
 	n.warnOfSharedAddresses(u)
-	if n.phase.is(stopping) && handedOver(u.image, n.id) {
+	if n.phase.is(stopping) && !n.broker.handedOver && handedOver(u.image, n.id) {
+		n.broker.handedOver = true
 		n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
 	}
 	n.broker.assembled.Apply(u.image, u.changes, u.reconfigured())

@@ -57,6 +57,8 @@ type brokerSide struct {
 	detacher admissionloop.Detacher
 	memory   api.MemoryShares // may be nil
 
+	handedOver bool // the fetchers are cancelled for a shutdown; guarded by Node.applyMu
+
 	found logdirs.Start       // until the logs are recovered
 	known logdirs.KnownTopics // until the metadata log is open
 

@@ -53,6 +53,7 @@ func (n *Node) startController(context.Context) error {
 	c.loop.Start()
 	n.monitor.SetController(&c.loop.Meters)
 	n.control, n.appliers[stageController] = c, func(u *update) { c.registration.register(u.image) }
+	n.appliers[stageSharing] = func(u *update) { c.loop.Share(u.image) }
 	return n.server.Serve(n.static.ControllerListenerNames...)
 }
 

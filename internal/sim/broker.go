@@ -400,6 +400,9 @@ func (b *broker) apply() error {
 	if b.replaced {
 		changes, b.replaced = metadata.Diff(b.image, image), false
 	}
+	if b.controlling != nil {
+		b.decider.Share(image)
+	}
 	if b.watch != nil {
 		b.watch.apply(b.image, image, changes)
 	}

@@ -248,8 +248,12 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 func (c *Controller) Epoch() kafka.LeaderEpoch { return c.epoch }
 
 // Image returns the working state, which reflects all decisions, whether committed or not. It is
-// valid until the next Apply.
+// valid until the next Apply or Share.
 func (c *Controller) Image() *metadata.Image { return c.delta.Image() }
+
+// Share lets the working state use the memory of a committed image, if that has all decisions so
+// far. Otherwise this node would hold everything twice that has changed in this epoch.
+func (c *Controller) Share(committed *metadata.Image) { c.delta.Share(committed) }
 
 // NextOffset returns the offset of the next record.
 func (c *Controller) NextOffset() kafka.Offset { return c.next }

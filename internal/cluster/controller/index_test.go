@@ -47,3 +47,25 @@ func TestHealthyPartitionsAreNotSelected(t *testing.T) {
 		t.Fatalf("partition %d has the traits %b", p.ID, k.c.traitsOf(&p.Partition))
 	}
 }
+
+// share lets the working state use a replayed image. No decision may see a difference, not even in
+// the fields that no record stores.
+func (k *cluster) share(t interface{ Fatalf(string, ...any) }) {
+	committed := k.replayed()
+	if !metadata.Equal(k.c.Image(), committed) {
+		t.Fatalf("the working state differs from the replayed one")
+	}
+	for topic := range k.c.Image().Topics() {
+		for id, p := range topic.Partitions() {
+			if q, _ := committed.Topic(topic.Name).Partition(id); p.CleanSince != q.CleanSince || p.LastUnclean != q.LastUnclean {
+				t.Fatalf("%s-%d is %+v, and %+v after a replay", topic.Name, id, p, q)
+			}
+		}
+	}
+	k.c.Share(committed)
+	for topic := range committed.Topics() {
+		if k.c.Image().Topic(topic.Name) != topic {
+			t.Fatalf("topic %s isn't shared", topic.Name)
+		}
+	}
+}

@@ -46,6 +46,9 @@ func TestRandomOperations(t *testing.T) {
 		incarnation := byte(0)
 		seen := map[string]metadata.Partition{}
 		check := func(unclean func(topic string) bool) {
+			if len(k.log)%8 == 0 {
+				k.share(r)
+			}
 			k.checkInvariants(r)
 			for topic := range k.c.Image().Topics() {
 				for id, p := range topic.Partitions() {

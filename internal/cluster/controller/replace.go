@@ -202,6 +202,10 @@ func keepsLostReplica(img *metadata.Image, t *metadata.Topic, id int32, p *metad
 // NoteUnclean puts a note before each unclean election of a decision, because a snapshot forgets
 // them. If the decision switches the replacement on, the partitions that may have had one get it.
 func NoteUnclean(img *metadata.Image, res Result) Result {
+	if len(res.Records) == 0 {
+		return res
+	}
+	replaces := replacementIsOn(img) || len(img.Config(safeguard.Notes).Under(safeguard.MoveNote)) > 0
 	var notes []Record
 	add := func(t *metadata.Topic, id int32) {
 		notes = append(notes, note(safeguard.NoteKey(safeguard.UncleanNote, t.ID, id), ""))
@@ -209,6 +213,9 @@ func NoteUnclean(img *metadata.Image, res Result) Result {
 	for _, r := range res.Records {
 		switch r := r.Message.(type) {
 		case *schema.PartitionChangeRecord:
+			if !replaces || r.Leader < 0 {
+				continue
+			}
 			if t := img.TopicByID(r.TopicID); t != nil && needsUncleanNote(img, t, r) {
 				add(t, r.PartitionID)
 			}
@@ -238,9 +245,6 @@ func NoteUnclean(img *metadata.Image, res Result) Result {
 
 // needsUncleanNote reports whether a change is an unclean election that a replacement must know of.
 func needsUncleanNote(img *metadata.Image, t *metadata.Topic, r *schema.PartitionChangeRecord) bool {
-	if r.Leader < 0 {
-		return false
-	}
 	p, _ := t.Partition(r.PartitionID)
 	after, err := p.Changed(r)
 	unclean := err == nil && after.CleanSince > p.LeaderEpoch

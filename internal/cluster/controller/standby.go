@@ -246,10 +246,15 @@ func (p *pairing) raiseEpochs(command *standby.Command, res *Result) error {
 		}
 	}
 	resigned := map[kafka.TopicIDPartition]kafka.LeaderEpoch{}
+	topics := map[kafka.TopicID]bool{}
 	for _, r := range command.Resigned {
-		resigned[r.TopicIDPartition] = r.LeaderEpoch
+		resigned[r.TopicIDPartition], topics[r.TopicID] = r.LeaderEpoch, true
 	}
+	raisesAll := command.EpochStep > 0 || command.BumpEpochs
 	for t := range img.Topics() {
+		if !raisesAll && !topics[t.ID] {
+			continue
+		}
 		for n, q := range t.Partitions() {
 			id := kafka.TopicIDPartition{TopicID: t.ID, Partition: n}
 			epoch, ok := resigned[id]

@@ -70,6 +70,13 @@ func (d *Decider) Committed(last kafka.Offset) {
 	d.release()
 }
 
+// Share offers the active controller a committed image; see controller.Controller.Share.
+func (d *Decider) Share(committed *metadata.Image) {
+	if d.active != nil {
+		d.active.Share(committed)
+	}
+}
+
 // HeartbeatArrived records when a broker's heartbeat arrived.
 func (d *Decider) HeartbeatArrived(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
 	if d.active != nil {
@@ -298,9 +305,12 @@ func (d *Decider) writeFor(author timeline.Author, res controller.Result, now ti
 			return false, nil
 		}
 	}
-	res = d.active.NoteAcceptedLosses(controller.NoteUnclean(d.active.Image(), res))
+	elected, returned := d.active.UncleanElections(res.Records)
+	res = controller.NoteUnclean(d.active.Image(), res)
+	if len(elected)+len(returned) > 0 {
+		res = d.active.NoteAcceptedLosses(res)
+	}
 	records := res.Records
-	elected, returned := d.active.UncleanElections(records)
 	for len(records) > 0 {
 		values, n, err := encode(records)
 		if err != nil {

@@ -32,12 +32,15 @@ type isrLine struct {
 
 // isrLines needs the image from before the records.
 func isrLines(before *metadata.Image, records []controller.Record) (lines []isrLine) {
+	var topic *metadata.Topic // its records tend to be adjacent
 	for _, r := range records {
 		change, ok := r.Message.(*schema.PartitionChangeRecord)
 		if !ok || change.ISR == nil {
 			continue
 		}
-		topic := before.TopicByID(change.TopicID)
+		if topic == nil || topic.ID != change.TopicID {
+			topic = before.TopicByID(change.TopicID)
+		}
 		if topic == nil { // the same records create it
 			continue
 		}

@@ -76,10 +76,12 @@ type Loop struct {
 	log *slog.Logger
 
 	inbox chan request
-	wake  chan struct{} // capacity 1; signals news, suspects or answers
+	wake  chan struct{} // capacity 1; signals news, an image, suspects or answers
 	stop  chan struct{}
 	done  chan struct{}
 	once  sync.Once
+
+	image atomic.Pointer[metadata.Image] // from Share, until the next turn
 
 	mu   sync.Mutex
 	news []news // from the metadata log, in its order
@@ -256,6 +258,12 @@ func (l *Loop) Lead(to Leadership) {
 // Committed notifies the Loop that everything up to and including last is committed.
 func (l *Loop) Committed(last kafka.Offset) { l.tell(news{committed: last}) }
 
+// Share offers the Loop the newest committed image; see controller.Controller.Share.
+func (l *Loop) Share(committed *metadata.Image) {
+	l.image.Store(committed)
+	l.signal()
+}
+
 func (l *Loop) tell(n news) {
 	l.mu.Lock()
 	if k := len(l.news); n.work == nil && k > 0 && l.news[k-1].work == nil {
@@ -317,6 +325,9 @@ func (l *Loop) turn(r request, got bool) (err error) {
 	defer invariant.Recover(&err)
 	if err := l.takeNews(time.Now()); err != nil {
 		return err
+	}
+	if image := l.image.Swap(nil); image != nil {
+		l.decider.Share(image)
 	}
 	now := time.Now()
 	l.takeEvidence()

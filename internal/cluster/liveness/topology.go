@@ -35,14 +35,22 @@ func (b *Broker) witnessedBy(w *Broker) bool {
 type Topology struct {
 	// partitions has the number of partitions by replica and leader. It contains no zeros.
 	partitions map[kafka.BrokerID]map[kafka.BrokerID]int
+	// leaders has the immutable Broker.Leaders of some replicas. A change deletes an entry.
+	leaders map[kafka.BrokerID][]kafka.BrokerID
 }
 
 // Apply goes from one image to the next. If the brokers may have changed, it returns all of them.
 func (t *Topology) Apply(old, image *metadata.Image, changes *metadata.Changes) (brokers []Broker, changed bool) {
+	if t.partitions == nil {
+		t.partitions, t.leaders = map[kafka.BrokerID]map[kafka.BrokerID]int{}, map[kafka.BrokerID][]kafka.BrokerID{}
+	}
 	for range changes.Brokers() {
 		changed = true
 	}
 	for c := range changes.Topics() {
+		if !movesAny(c) {
+			continue
+		}
 		// Adding comes first, so that a pair that remains doesn't look new.
 		changed = t.count(image.TopicByID(c.ID), c, 1) || changed
 		changed = t.count(old.TopicByID(c.ID), c, -1) || changed
@@ -51,9 +59,20 @@ func (t *Topology) Apply(old, image *metadata.Image, changes *metadata.Changes) 
 		return nil, false
 	}
 	for b := range image.Brokers() {
-		brokers = append(brokers, Broker{b.ID, b.Incarnation, b.Epoch, b.Fenced, silenceOf(b), slices.Sorted(maps.Keys(t.partitions[b.ID]))})
+		if t.leaders[b.ID] == nil && len(t.partitions[b.ID]) > 0 {
+			t.leaders[b.ID] = slices.Sorted(maps.Keys(t.partitions[b.ID]))
+		}
+		brokers = append(brokers, Broker{b.ID, b.Incarnation, b.Epoch, b.Fenced, silenceOf(b), t.leaders[b.ID]})
 	}
 	return brokers, true
+}
+
+// movesAny reports whether more than the ISRs of a topic may have changed.
+func movesAny(c *metadata.TopicChange) bool {
+	for range c.Moved() {
+		return true
+	}
+	return c.Created || c.Deleted
 }
 
 // count adds n for the changed partitions of a topic, which may be nil. It reports whether a pair
@@ -68,7 +87,7 @@ func (t *Topology) count(topic *metadata.Topic, c *metadata.TopicChange, n int) 
 		}
 		return changed
 	}
-	for id := range c.Partitions() {
+	for id := range c.Moved() {
 		if p, ok := topic.Partition(id); ok {
 			changed = t.countPartition(&p, n) || changed
 		}
@@ -77,9 +96,6 @@ func (t *Topology) count(topic *metadata.Topic, c *metadata.TopicChange, n int) 
 }
 
 func (t *Topology) countPartition(p *metadata.Partition, n int) (changed bool) {
-	if t.partitions == nil {
-		t.partitions = make(map[kafka.BrokerID]map[kafka.BrokerID]int)
-	}
 	if p.Leader == kafka.NoBroker {
 		return false
 	}
@@ -94,7 +110,10 @@ func (t *Topology) countPartition(p *metadata.Partition, n int) (changed bool) {
 		if before+n == 0 {
 			delete(leaders, p.Leader)
 		}
-		changed = changed || before == 0 || before+n == 0
+		if before == 0 || before+n == 0 {
+			delete(t.leaders, id)
+			changed = true
+		}
 	}
 	return changed
 }

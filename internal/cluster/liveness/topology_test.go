@@ -2,10 +2,13 @@ package liveness
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"reflect"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
@@ -47,4 +50,50 @@ func TestTopology(t *testing.T) {
 	r.BrokerID, r.BrokerEpoch = 2, 200
 	r.Features = []schema.RegisterBrokerRecordBrokerFeature{{Name: req.Features[0].Name, MaxSupportedVersion: req.Features[0].MaxSupportedVersion}}
 	f("[3] 0;[] 1250;[3] 0;", r)
+}
+
+// A Topology that has followed the changes equals one that reads all partitions.
+func TestTopologyEqualsScan(t *testing.T) {
+	var topology Topology
+	var got []Broker
+	random, d, old := rand.New(rand.NewPCG(1, 2)), metadatatest.NewDelta(t), metadata.Empty()
+	numbers := []int32{0, 63, 64, 200}
+	metadatatest.Replay(t, d, metadatatest.Topic(1, "a"))
+	for step := range 1000 {
+		for range random.IntN(4) {
+			number, one, other := numbers[random.IntN(len(numbers))], 1+random.Int32N(3), 1+random.Int32N(3)
+			r := schema.NewPartitionChangeRecord()
+			r.TopicID, r.PartitionID = metadatatest.TopicID(1), number
+			switch kind := random.IntN(5); {
+			case !d.Image().Topic("a").Has(number):
+				metadatatest.Replay(t, d, metadatatest.Partition(1, number, one))
+				continue
+			case kind == 0:
+				r.Leader = one
+			case kind == 1:
+				r.Replicas, r.Directories = []int32{one, other}, make([]kafka.DirectoryID, 2)
+			case kind == 2:
+				r.Leader = -1
+			default:
+				r.ISR = []int32{one}
+			}
+			if random.IntN(2) == 0 {
+				metadatatest.Replay(t, d, schema.NewBeginTransactionRecord(), r, &schema.EndTransactionRecord{})
+			} else {
+				metadatatest.Replay(t, d, r)
+			}
+		}
+		image, changes := d.Apply()
+		if step%3 == 0 {
+			changes = metadata.Diff(old, image)
+		}
+		if brokers, changed := topology.Apply(old, image, changes); changed {
+			got = brokers
+		}
+		want, _ := new(Topology).Apply(metadata.Empty(), image, metadata.Diff(metadata.Empty(), image))
+		old = image
+		if !reflect.DeepEqual(got, want) {
+			t.Fatalf("step %d: got %v, want %v", step, got, want)
+		}
+	}
 }
