@@ -32,7 +32,7 @@ func (a Assignment) Of(id kafka.TopicID) []int32 {
 type Member struct {
 	ID         string
 	InstanceID string          // "" if the member isn't static
-	Topics     []kafka.TopicID // to which it subscribes, in ascending order
+	Topics     []kafka.TopicID // to which it subscribes, ascending; share equal lists
 	Before     Assignment      // its previous target assignment
 }
 
@@ -59,6 +59,33 @@ func ByName(name string) Func {
 	return nil
 }
 
+// subscription is one list of topics, and the indexes of the members that share its memory.
+type subscription struct {
+	topics  []kafka.TopicID
+	members []int32
+}
+
+// subscriptions leaves out the members without topics.
+func (g *Group) subscriptions() (all []subscription) {
+	type list struct {
+		first  *kafka.TopicID
+		length int
+	}
+	positions := map[list]int{} // in all
+	for i, m := range g.Members {
+		if len(m.Topics) == 0 {
+			continue
+		}
+		key := list{&m.Topics[0], len(m.Topics)}
+		at, known := positions[key]
+		if !known {
+			at, positions[key], all = len(all), len(all), append(all, subscription{topics: m.Topics})
+		}
+		all[at].members = append(all[at].members, int32(i))
+	}
+	return all
+}
+
 // topics returns all topics to which members subscribe, in ascending order.
 func (g *Group) topics() []kafka.TopicID {
 	if g.Same && len(g.Members) > 0 {
@@ -66,8 +93,8 @@ func (g *Group) topics() []kafka.TopicID {
 	}
 	var all []kafka.TopicID
 	seen := make(map[kafka.TopicID]bool, len(g.Partitions))
-	for i := range g.Members {
-		for _, id := range g.Members[i].Topics {
+	for _, s := range g.subscriptions() {
+		for _, id := range s.topics {
 			if !seen[id] {
 				seen[id] = true
 				all = append(all, id)

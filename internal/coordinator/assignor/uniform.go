@@ -89,16 +89,16 @@ const maxRounds = 16
 // balancer balances a group with members that subscribe to different topics.
 type balancer struct {
 	owners      owners
-	topics      []kafka.TopicID // in the order in which they are balanced
-	subscribers map[kafka.TopicID][]int32
-	load        []int // number of partitions per member
+	topics      []kafka.TopicID           // in the order in which they are balanced
+	subscribers map[kafka.TopicID][]int32 // in any order
+	load        []int                     // number of partitions per member
 }
 
 func newBalancer(g *Group, topics []kafka.TopicID, o owners) *balancer {
 	b := &balancer{owners: o, topics: slices.Clone(topics), subscribers: make(map[kafka.TopicID][]int32, len(topics)), load: make([]int, len(g.Members))}
-	for i := range g.Members {
-		for _, id := range g.Members[i].Topics {
-			b.subscribers[id] = append(b.subscribers[id], int32(i))
+	for _, s := range g.subscriptions() {
+		for _, id := range s.topics {
+			b.subscribers[id] = append(b.subscribers[id], s.members...)
 		}
 	}
 	for _, id := range topics {
@@ -160,19 +160,28 @@ func (b *balancer) assign(id kafka.TopicID) {
 func (b *balancer) balance(id kafka.TopicID) bool {
 	least, most := b.load[b.subscribers[id][0]], 0
 	for _, i := range b.subscribers[id] {
-		least, most = min(least, b.load[i]), max(most, b.load[i])
+		least = min(least, b.load[i])
+	}
+	for _, i := range b.owners[id] {
+		most = max(most, b.load[i])
 	}
 	if most-least <= 1 {
 		return false
 	}
 	owned := make(map[int32][]int32)
+	var givers loads // in the reverse order of takers
 	for p, i := range b.owners[id] {
+		if owned[i] == nil {
+			x := b.loadOf(i)
+			givers = append(givers, load{load: -x.load, order: -x.order, member: i})
+		}
 		owned[i] = append(owned[i], int32(p))
 	}
+	heap.Init(&givers)
 
 	// Each heap has its own copy of the loads. This is correct because a member that has received a
 	// partition never becomes loaded enough to give one away, and vice versa.
-	takers, givers := b.takers(id), b.givers(id)
+	takers := b.takers(id)
 	moved := false
 	for len(givers) > 0 {
 		from, to := givers[0], takers[0]
@@ -200,31 +209,22 @@ type loads []load
 
 type load struct {
 	load   int
-	order  int // breaks ties between members with the same load
+	order  int64 // breaks ties between members with the same load
 	member int32
 }
 
-// takers returns a topic's subscribers, starting with the least loaded one. Their initial order
-// also breaks ties later.
+// loadOf returns a member's entry for a heap. Its present load also breaks ties later.
+func (b *balancer) loadOf(member int32) load {
+	return load{load: b.load[member], order: int64(b.load[member])<<32 | int64(member), member: member}
+}
+
+// takers returns a topic's subscribers, starting with the least loaded one.
 func (b *balancer) takers(id kafka.TopicID) loads {
 	h := make(loads, len(b.subscribers[id]))
 	for n, i := range b.subscribers[id] {
-		h[n] = load{load: b.load[i], member: i}
+		h[n] = b.loadOf(i)
 	}
-	slices.SortFunc(h, func(x, y load) int { return cmp.Or(cmp.Compare(x.load, y.load), cmp.Compare(x.member, y.member)) })
-	for n := range h {
-		h[n].order = n
-	}
-	return h
-}
-
-// givers is the reverse of takers, with negated loads.
-func (b *balancer) givers(id kafka.TopicID) loads {
-	h := b.takers(id)
-	slices.Reverse(h)
-	for n := range h {
-		h[n].load, h[n].order = -h[n].load, n
-	}
+	heap.Init(&h)
 	return h
 }
 
