@@ -7,7 +7,7 @@ campaigns.faults := chaos history power rot drills scenarios failover calm sites
 campaigns.compat := mixed oldclients
 campaigns.features := backup mirror security standby tiered undelete zookeeper
 campaigns.observe := lag metrics
-campaigns.scale := overload size soak year
+campaigns.scale := overload size millions soak year
 campaigns.deploy := containers kubernetes
 campaigns.general := suites stress fuzz vulnerabilities
 subjects := simulators faults compat features observe scale deploy general
@@ -229,6 +229,9 @@ overload: ## too little CPU, frozen and saturated volumes, and a full link; a qu
 
 size: ## 100,000 partitions and 10,000 connections, next to a tenth of each; 35 minutes
 	$(long) ./test/scale/growth -run 'Partitions|TestConnections' -partitions 100000 -connections 10000 -watch 1m $(ARGS)
+
+millions: ## the controllers' cost of a broker's events with two million partitions, next to Kafka's; three minutes and 6 GiB
+	$(long) ./test/scale/millions -partitions 2000000 -brokers 200 -warm-ups 3 -rounds 5 -kafka 1 $(ARGS)
 
 soak: ## 100,000 topics, groups and clients come and go; what the nodes use must level off; two hours
 	$(long) ./test/scale/growth -run TestSoak -soak 2h $(ARGS)

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [seeds, mutants, chaos, history, power, rot, drills, scenarios, failover, calm, sites, together, unfriendly, extremes, mixed, oldclients, backup, mirror, security, standby, tiered, undelete, zookeeper, lag, metrics, overload, size, soak, year, containers, kubernetes, suites, stress, fuzz, vulnerabilities]
+        campaign: [seeds, mutants, chaos, history, power, rot, drills, scenarios, failover, calm, sites, together, unfriendly, extremes, mixed, oldclients, backup, mirror, security, standby, tiered, undelete, zookeeper, lag, metrics, overload, size, millions, soak, year, containers, kubernetes, suites, stress, fuzz, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:

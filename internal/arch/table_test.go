@@ -262,6 +262,7 @@ var packages = []row{
 	{"test/compat/takeover", tool, "test/peer internal/testkit/fixture"},
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
 	{"test/scale/growth", tool, "test/peer internal/transport/freeport"},
+	{"test/scale/millions", tool, "test/peer internal/transport/freeport"},
 	{"test/scale/year", tool, "internal/node internal/cli/maintain internal/transport/freeport internal/security/tlsconf/tlstest"}, // its nodes share its clock
 	{"test/zookeeper", tool, "test/manual test/peer"},
 	{"test/tiered", tool, "test/manual test/peer internal/objstore/objstoretest internal/tiered internal/testkit/fixture"},
