@@ -18,9 +18,9 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// commandsWithDefaults has a line for each tool and sub-command that has an option for servers. With
-// "@" it gets the servers and the file, and with "%" only the servers. After "!", the cluster is
-// named.
+// commandsWithDefaults has a line for each tool and sub-command that has an option for servers.
+// With "@" it gets the servers and the file, and with "%" only the servers. After "!", the cluster
+// is named.
 const commandsWithDefaults = `
 topics
 topics --help

@@ -223,21 +223,64 @@ func (t *aclsTool) listACLs(filters []aclResource) error {
 	if err != nil {
 		return err
 	}
-	show := func(hide func(aclEntry) bool) {
-		for _, r := range set.sorted() {
-			if entries := slices.DeleteFunc(slices.Clone(set[r]), hide); len(entries) > 0 {
-				t.Env.Printf("Current ACLs for resource `%v`:\n%s\n", r, aclLines(entries))
+	if len(principals) > 0 {
+		set = set.of(principals...)
+	}
+	t.Env.Result(set.report(), func() {
+		show := func(set aclSet) {
+			for _, r := range set.sorted() {
+				t.Env.Printf("Current ACLs for resource `%v`:\n%s\n", r, aclLines(set[r]))
+			}
+		}
+		if len(principals) == 0 {
+			show(set)
+		}
+		for _, p := range principals {
+			t.Env.Printf("ACLs for principal `%s`\n", p)
+			show(set.of(p))
+		}
+	})
+	return nil
+}
+
+// of returns the ACLs of some principals.
+func (s aclSet) of(principals ...string) aclSet {
+	some := aclSet{}
+	for r, entries := range s {
+		for _, e := range entries {
+			if slices.Contains(principals, e.principal) {
+				some[r] = append(some[r], e)
 			}
 		}
 	}
-	if len(principals) == 0 {
-		show(func(aclEntry) bool { return false })
+	return some
+}
+
+// aclsReport is the JSON form of --list, which is a public interface.
+type aclsReport struct {
+	ACLs []aclReport `json:"acls"`
+}
+
+type aclReport struct {
+	ResourceType string `json:"resourceType"`
+	ResourceName string `json:"resourceName"`
+	PatternType  string `json:"patternType"`
+	Principal    string `json:"principal"`
+	Host         string `json:"host"`
+	Operation    string `json:"operation"`
+	Permission   string `json:"permissionType"`
+}
+
+func (s aclSet) report() (out aclsReport) {
+	for _, r := range s.sorted() {
+		entries := slices.SortedFunc(slices.Values(s[r]), func(a, b aclEntry) int {
+			return cmp.Or(cmp.Compare(a.principal, b.principal), cmp.Compare(a.host, b.host), cmp.Compare(a.operation, b.operation), cmp.Compare(a.permission, b.permission))
+		})
+		for _, e := range slices.Compact(entries) { // several filters may match one ACL
+			out.ACLs = append(out.ACLs, aclReport{r.kind.String(), r.name, r.pattern.String(), e.principal, e.host, auth.OperationName(e.operation), e.permission.String()})
+		}
 	}
-	for _, p := range principals {
-		t.Env.Printf("ACLs for principal `%s`\n", p)
-		show(func(e aclEntry) bool { return e.principal != p })
-	}
-	return nil
+	return out
 }
 
 // describe returns the ACLs that match any of the filters.

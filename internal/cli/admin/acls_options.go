@@ -15,10 +15,10 @@ import (
 // aclOptions is the command line of kafka-acls.
 type aclOptions struct {
 	*tool.CommandLine
-	server, controller, commandConfig, add, remove, list, force      *tool.Option
-	topic, group, cluster, transactionalID, token, user, patternType *tool.Option
-	allow, allowHost, deny, denyHost, principal                      *tool.Option
-	operation, producer, consumer, idempotent                        *tool.Option
+	server, controller, commandConfig, add, remove, list, force, json *tool.Option
+	topic, group, cluster, transactionalID, token, user, patternType  *tool.Option
+	allow, allowHost, deny, denyHost, principal                       *tool.Option
+	operation, producer, consumer, idempotent                         *tool.Option
 }
 
 func (o *aclOptions) define() {
@@ -28,6 +28,7 @@ func (o *aclOptions) define() {
 	o.add = o.Flag("add", "Add ACLs.").Is(tool.Changes)
 	o.remove = o.Flag("remove", "Remove ACLs. Without a principal, remove all ACLs of the resources.").Is(tool.Changes)
 	o.list = o.Flag("list", "List the ACLs of the given resources, or all ACLs.").Is(tool.Lists)
+	o.json = o.JSONFlag("With --list: print one JSON object.")
 	o.force = o.Flag("force", "Don't ask before removing ACLs.")
 	o.topic = o.Value("topic", "topic", "A topic as the resource; '*' means all.")
 	o.group = o.Value("group", "group", "A group as the resource; '*' means all.")
@@ -66,6 +67,9 @@ func (o *aclOptions) check() error {
 		return o.Usage("Command must include exactly one action: --list, --add, --remove. ")
 	}
 	if err := o.Exclude(o.list, o.producer, o.consumer, o.allowHost, o.allow, o.denyHost, o.deny); err != nil {
+		return err
+	}
+	if err := o.Exclude(o.json, o.add, o.remove); err != nil {
 		return err
 	}
 	for _, role := range []*tool.Option{o.producer, o.consumer} {

@@ -36,6 +36,7 @@ func getOffsets(e *tool.Env) error {
 	at := a.Value("time", "<timestamp> / -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload", "The offset to print: that of the first record at or after a timestamp in milliseconds, or one of the named offsets. Partitions without such an offset are omitted.").Default("latest")
 	config := a.Value("command-config", "config file", "Properties for the AdminClient.")
 	exclude := a.Flag("exclude-internal-topics", "Omit internal topics.")
+	a.JSONFlag("Print one JSON object.")
 	if err := a.Parse(); err != nil {
 		return err
 	}
@@ -100,15 +101,32 @@ func getOffsets(e *tool.Env) error {
 	results := ad.ListOffsets(want, timestamp)
 	// Kafka sorts these by their text form, "topic-partition".
 	sort.Slice(want, func(i, j int) bool { return want[i].String() < want[j].String() })
+	var report offsetsReport
 	for _, k := range want {
 		switch r := results[k]; {
 		case r.Err != nil:
 			e.FailLine("Skip getting offsets for topic-partition %s due to error: %s", k, client.ExecutionError(r.Err).Text)
 		case r.Offset >= 0:
-			e.Printf("%s:%d:%d\n", k.Topic, k.Partition, r.Offset)
+			report.Offsets = append(report.Offsets, offsetReport{k.Topic, k.Partition, r.Offset})
 		}
 	}
+	e.Result(report, func() {
+		for _, o := range report.Offsets {
+			e.Printf("%s:%d:%d\n", o.Topic, o.Partition, o.Offset)
+		}
+	})
 	return nil
+}
+
+// offsetsReport is the tool's answer. Its JSON form is a public interface.
+type offsetsReport struct {
+	Offsets []offsetReport `json:"offsets"`
+}
+
+type offsetReport struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
 }
 
 func offsetSpec(s string) (int64, error) {

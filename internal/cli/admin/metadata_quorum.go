@@ -41,6 +41,7 @@ func metadataQuorumParser() *tool.ArgParser {
 	describe.Add(tool.Arg{Names: []string{"--status"}, Help: "Show the leader, the voters and the maximum lag."})
 	describe.Add(tool.Arg{Names: []string{"--replication"}, Help: "Show the log end offset and the lag of each voter and observer."})
 	describe.Add(tool.Arg{Names: []string{"--human-readable"}, Help: "Show times as \"… ms ago\"."})
+	describe.Add(tool.Arg{Names: []string{"--json"}, Is: tool.JSON, Help: "Print one JSON object."})
 	add := p.Sub("add-controller", "Make a running controller a voter.").Is(tool.OwnFile)
 	add.Add(tool.Arg{Names: []string{"--dry-run"}, Help: "Only print what would be done."})
 	remove := p.Sub("remove-controller", "Remove a controller from the voters.")
@@ -80,6 +81,8 @@ func metadataQuorum(e *tool.Env, n *tool.Namespace) error {
 	switch {
 	case n.Has("status") && n.Has("replication"):
 		return tool.Terse("Only one of --status or --replication should be specified with describe sub-command")
+	case n.Has("json") && n.Has("human-readable"):
+		return tool.Terse("Only one of --json and --human-readable may be given")
 	case n.Has("replication"):
 		return describeReplication(e, a, n.Has("human-readable"))
 	case !n.Has("status"):
@@ -88,6 +91,39 @@ func metadataQuorum(e *tool.Env, n *tool.Namespace) error {
 		return tool.Terse("The option --human-readable is only supported along with --replication")
 	}
 	return describeQuorumStatus(e, a)
+}
+
+// quorumStatus is the answer of describe --status. Its JSON form is a public interface.
+type quorumStatus struct {
+	ClusterID        string         `json:"clusterId"`
+	LeaderID         int32          `json:"leaderId"`
+	LeaderEpoch      int32          `json:"leaderEpoch"`
+	HighWatermark    int64          `json:"highWatermark"`
+	MaxFollowerLag   int64          `json:"maxFollowerLag"`
+	MaxFollowerLagMs int64          `json:"maxFollowerLagTimeMs"`
+	Voters           []quorumMember `json:"voters"`
+	Observers        []quorumMember `json:"observers"`
+}
+
+type quorumMember struct {
+	ID          int32    `json:"id"`
+	DirectoryID string   `json:"directoryId"` // "" if it has none
+	Endpoints   []string `json:"endpoints"`
+}
+
+// quorumReplication is the answer of describe --replication, and a public interface too.
+type quorumReplication struct {
+	Replicas []quorumProgress `json:"replicas"`
+}
+
+type quorumProgress struct {
+	ID           int32  `json:"id"`
+	DirectoryID  string `json:"directoryId"`
+	LogEndOffset int64  `json:"logEndOffset"`
+	Lag          int64  `json:"lag"`
+	LastFetch    int64  `json:"lastFetchTimestamp"`
+	LastCaughtUp int64  `json:"lastCaughtUpTimestamp"`
+	Status       string `json:"status"`
 }
 
 func describeQuorumStatus(e *tool.Env, a *client.Admin) error {
@@ -112,27 +148,44 @@ func describeQuorumStatus(e *tool.Env, a *client.Admin) error {
 	case last.LastCaughtUpTimestamp != -1 && q.Leader.LastCaughtUpTimestamp != -1:
 		behind = q.Leader.LastCaughtUpTimestamp - last.LastCaughtUpTimestamp
 	}
-	e.Printf("ClusterId:              %s\n", c.ClusterID)
-	e.Printf("LeaderId:               %d\n", q.LeaderID)
-	e.Printf("LeaderEpoch:            %d\n", q.LeaderEpoch)
-	e.Printf("HighWatermark:          %d\n", q.HighWatermark)
-	e.Printf("MaxFollowerLag:         %d\n", q.Leader.LogEndOffset-last.LogEndOffset)
-	e.Printf("MaxFollowerLagTimeMs:   %d\n", behind)
-	e.Printf("CurrentVoters:          %s\n", replicaList(q, q.CurrentVoters))
-	e.Printf("CurrentObservers:       %s\n", replicaList(q, q.Observers))
+	s := quorumStatus{c.ClusterID, q.LeaderID, q.LeaderEpoch, q.HighWatermark, q.Leader.LogEndOffset - last.LogEndOffset, behind, quorumMembers(q, q.CurrentVoters), quorumMembers(q, q.Observers)}
+	e.Result(s, func() {
+		e.Printf("ClusterId:              %s\n", s.ClusterID)
+		e.Printf("LeaderId:               %d\n", s.LeaderID)
+		e.Printf("LeaderEpoch:            %d\n", s.LeaderEpoch)
+		e.Printf("HighWatermark:          %d\n", s.HighWatermark)
+		e.Printf("MaxFollowerLag:         %d\n", s.MaxFollowerLag)
+		e.Printf("MaxFollowerLagTimeMs:   %d\n", s.MaxFollowerLagMs)
+		e.Printf("CurrentVoters:          %s\n", replicaList(s.Voters))
+		e.Printf("CurrentObservers:       %s\n", replicaList(s.Observers))
+	})
 	return nil
 }
 
-// replicaList formats replicas in Kafka's notation, which is JSON.
-func replicaList(q *client.QuorumState, replicas []client.QuorumReplica) string {
-	out := make([]string, 0, len(replicas))
+func quorumMembers(q *client.QuorumState, replicas []client.QuorumReplica) (members []quorumMember) {
 	for _, r := range replicas {
-		s := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
+		m := quorumMember{ID: r.ReplicaID}
 		if id := kafka.UUID(r.ReplicaDirectoryID); id != (kafka.UUID{}) {
-			s += fmt.Sprintf(`, "directoryId": "%s"`, id)
+			m.DirectoryID = id.String()
 		}
-		if l := q.Nodes[r.ReplicaID]; len(l) > 0 {
-			s += `, "endpoints": ["` + tool.JoinStrings(l, `", "`) + `"]`
+		for _, endpoint := range q.Nodes[r.ReplicaID] {
+			m.Endpoints = append(m.Endpoints, endpoint.String())
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+// replicaList formats replicas in Kafka's notation, which is JSON.
+func replicaList(members []quorumMember) string {
+	out := make([]string, 0, len(members))
+	for _, m := range members {
+		s := fmt.Sprintf(`{"id": %d`, m.ID)
+		if m.DirectoryID != "" {
+			s += fmt.Sprintf(`, "directoryId": "%s"`, m.DirectoryID)
+		}
+		if len(m.Endpoints) > 0 {
+			s += `, "endpoints": ["` + strings.Join(m.Endpoints, `", "`) + `"]`
 		}
 		out = append(out, s+"}")
 	}
@@ -144,6 +197,25 @@ func describeReplication(e *tool.Env, a *client.Admin, human bool) error {
 	if err != nil {
 		return client.ExecutionError(err)
 	}
+	var report quorumReplication
+	add := func(r *client.QuorumReplica, status string) {
+		report.Replicas = append(report.Replicas, quorumProgress{r.ReplicaID, kafka.UUID(r.ReplicaDirectoryID).String(), r.LogEndOffset,
+			q.Leader.LogEndOffset - r.LogEndOffset, r.LastFetchTimestamp, r.LastCaughtUpTimestamp, status})
+	}
+	add(q.Leader, "Leader")
+	for i := range q.CurrentVoters {
+		if v := &q.CurrentVoters[i]; v != q.Leader {
+			add(v, "Follower")
+		}
+	}
+	for i := range q.Observers {
+		add(&q.Observers[i], "Observer")
+	}
+	e.Result(report, func() { err = report.print(e, human) })
+	return err
+}
+
+func (report quorumReplication) print(e *tool.Env, human bool) error {
 	now := time.Now().UnixMilli()
 	var rows [][]string
 	var clock error
@@ -159,18 +231,9 @@ func describeReplication(e *tool.Env, a *client.Admin, human bool) error {
 		}
 		return fmt.Sprintf("%d ms ago", now-ms)
 	}
-	add := func(r *client.QuorumReplica, status string) {
-		rows = append(rows, []string{strconv.Itoa(int(r.ReplicaID)), kafka.UUID(r.ReplicaDirectoryID).String(), strconv.FormatInt(r.LogEndOffset, 10),
-			strconv.FormatInt(q.Leader.LogEndOffset-r.LogEndOffset, 10), at(r.LastFetchTimestamp, "last fetch"), at(r.LastCaughtUpTimestamp, "last caught up"), status})
-	}
-	add(q.Leader, "Leader")
-	for i := range q.CurrentVoters {
-		if v := &q.CurrentVoters[i]; v != q.Leader {
-			add(v, "Follower")
-		}
-	}
-	for i := range q.Observers {
-		add(&q.Observers[i], "Observer")
+	for _, r := range report.Replicas {
+		rows = append(rows, []string{strconv.Itoa(int(r.ID)), r.DirectoryID, strconv.FormatInt(r.LogEndOffset, 10),
+			strconv.FormatInt(r.Lag, 10), at(r.LastFetch, "last fetch"), at(r.LastCaughtUp, "last caught up"), r.Status})
 	}
 	if clock != nil {
 		return clock

@@ -19,6 +19,7 @@ type topicsTool struct {
 	*tool.CommandLine
 	admin *client.Admin
 
+	json                                                         *tool.Option
 	bootstrap, commandConfig                                     *tool.Option
 	list, create, delete, alter, describe                        *tool.Option
 	topic, topicID, config, deleteConfig                         *tool.Option
@@ -103,6 +104,7 @@ func (t *topicsTool) options() {
 	t.ifExists = t.Flag("if-exists", "Only alter, delete or describe the topic if it exists.")
 	t.ifNotExists = t.Flag("if-not-exists", "Only create the topic if it doesn't exist.")
 	t.excludeInternal = t.Flag("exclude-internal", "When listing or describing, omit internal topics.")
+	t.json = t.JSONFlag("With --list or --describe: print one JSON object.")
 	t.sizeLimit = t.Value("partition-size-limit-per-response", "maximum number of partitions per response", "The maximum number of partitions per response.")
 }
 
@@ -184,6 +186,7 @@ func (t *topicsTool) check() error {
 		{t.ifExists, except(all, t.alter, t.delete, t.describe)},
 		{t.ifNotExists, except(all, t.create)},
 		{t.excludeInternal, except(all, t.list, t.describe)},
+		{t.json, except(all, t.list, t.describe)},
 		// Kafka's tool ignores these two, and so may delete or change what wasn't meant.
 		{t.topicID, except(all, t.describe)},
 		{t.deleteConfig, []*tool.Option{t.alter, t.delete}},
@@ -357,7 +360,16 @@ func (t *topicsTool) listTopics() error {
 	if err != nil {
 		return err
 	}
-	t.Env.Println(strings.Join(names, "\n"))
+	type named struct {
+		Name string `json:"name"`
+	}
+	var list struct {
+		Topics []named `json:"topics"`
+	}
+	for _, name := range names {
+		list.Topics = append(list.Topics, named{name})
+	}
+	t.Env.Result(list, func() { t.Env.Println(strings.Join(names, "\n")) })
 	return nil
 }
 
@@ -456,7 +468,7 @@ func (t *topicsTool) describeTopic() error {
 		}
 		if len(described) == 0 {
 			if t.Has(t.ifExists) {
-				return nil
+				return t.printDescribed(nil)
 			}
 			return client.IllegalArgument(fmt.Sprintf("TopicId '%s' does not exist as expected", idText))
 		}
@@ -469,7 +481,7 @@ func (t *topicsTool) describeTopic() error {
 			return err
 		}
 		if len(names) == 0 {
-			return nil
+			return t.printDescribed(nil)
 		}
 		if described, err = describeTopics(t.admin, names, nil, t.limit()); err != nil {
 			return err

@@ -186,14 +186,71 @@ func (p partitionDescription) defaultMinISR(m *client.Reassignment) int {
 	return kafka.DefaultMinISR.Of(len(p.replicas), 0, 0)
 }
 
+// topicsReport is the answer of --describe. Its JSON form is a public interface.
+type topicsReport struct {
+	Topics []topicReport `json:"topics"`
+}
+
+type topicReport struct {
+	Name              string             `json:"name"`
+	ID                string             `json:"id"` // "" if the broker is too old
+	PartitionCount    int                `json:"partitionCount"`
+	ReplicationFactor int                `json:"replicationFactor"`
+	Configs           map[string]*string `json:"configs"`    // without defaults; nil for a secret
+	Partitions        []partitionReport  `json:"partitions"` // those that the options select
+
+	configOrder []string // Kafka's
+}
+
+type partitionReport struct {
+	Partition    int32   `json:"partition"`
+	Leader       int32   `json:"leader"`
+	Replicas     []int32 `json:"replicas"`
+	ISR          []int32 `json:"isr"`
+	Adding       []int32 `json:"addingReplicas"`
+	Removing     []int32 `json:"removingReplicas"`
+	ELR          []int32 `json:"elr"`
+	LastKnownELR []int32 `json:"lastKnownElr"`
+
+	moving, hasELR bool
+}
+
 // printDescribed prints the topics and partitions that the options select.
-func (t *topicsTool) printDescribed(described []topicDescription) error {
+func (t *topicsTool) printDescribed(described []topicDescription) (err error) {
+	var r topicsReport
+	if len(described) > 0 {
+		if r.Topics, err = t.selectDescribed(described); err != nil {
+			return err
+		}
+	}
+	if t.Env.WantsJSON() {
+		slices.SortFunc(r.Topics, func(a, b topicReport) int { return strings.Compare(a.Name, b.Name) })
+	}
+	t.Env.Result(r, func() {
+		for _, topic := range r.Topics {
+			if !t.filtersPartitions() {
+				t.Env.Println(topic.line())
+			}
+			for _, p := range topic.Partitions {
+				t.Env.Println(p.line(topic.Name))
+			}
+		}
+	})
+	return nil
+}
+
+func (t *topicsTool) filtersPartitions() bool {
+	return t.CountGiven(t.underReplicated, t.unavailable, t.underMinISR, t.atMinISR) > 0
+}
+
+// selectDescribed adds the configs and the moves, and applies the options. The order is Kafka's.
+func (t *topicsTool) selectDescribed(described []topicDescription) (topics []topicReport, _ error) {
 	live := make(map[int32]bool)
 	meta := kmsg.NewPtrMetadataRequest()
 	meta.Topics = []kmsg.MetadataRequestTopic{}
 	r, err := t.admin.Any("listNodes", meta)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, b := range r.(*kmsg.MetadataResponse).Brokers {
 		live[b.NodeID] = true
@@ -206,46 +263,37 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 	}
 	configs, err := describeConfigs(t.admin, kmsg.ConfigResourceTypeTopic, names, false, -1)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	moves := reassignments(t.admin, described)
 	under, unavailable := t.Has(t.underReplicated), t.Has(t.unavailable)
 	underMin, atMin := t.Has(t.underMinISR), t.Has(t.atMinISR)
-	filtered := under || unavailable || underMin || atMin
+	filtered := t.filtersPartitions()
 	// Kafka collects the responses in two successive hash maps.
 	for _, name := range java.StringOrder(java.StringOrder(names, 0), len(names)) {
 		d := byName[name]
-		var entries, own []configEntry
-		for _, n := range java.StringOrder(configNames(configs[name]), 0) {
-			e := configs[name][n]
-			entries = append(entries, e)
-			if e.source != sourceDefault {
-				own = append(own, e)
-			}
+		topic := topicReport{Name: name, PartitionCount: len(d.partitions), Configs: map[string]*string{}}
+		if d.id != kafka.ZeroUUID {
+			topic.ID = d.id.String()
+		}
+		if len(d.partitions) > 0 {
+			topic.ReplicationFactor = d.partitions[0].factor(moveOf(moves, name, d.partitions[0].id))
 		}
 		described, byDefault := 1, false
-		for _, e := range entries {
+		for _, n := range java.StringOrder(configNames(configs[name]), 0) {
+			e := configs[name][n]
+			if e.source != sourceDefault {
+				topic.Configs[e.name], topic.configOrder = e.value, append(topic.configOrder, e.name)
+			}
 			if e.name == "min.insync.replicas" {
 				fmt.Sscan(e.text(), &described)
 				byDefault = e.source == sourceDefault
 			}
 		}
-		if !filtered && (!t.Has(t.overrides) || len(own) > 0) {
-			factor := 0
-			if len(d.partitions) > 0 {
-				factor = d.partitions[0].factor(moveOf(moves, name, d.partitions[0].id))
-			}
-			var list []string
-			for _, e := range own {
-				list = append(list, e.name+"="+e.text())
-			}
-			id := ""
-			if d.id != kafka.ZeroUUID {
-				id = d.id.String()
-			}
-			t.Env.Printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n", name, id, len(d.partitions), factor, strings.Join(list, ","))
-		}
 		if t.Has(t.overrides) {
+			if len(topic.Configs) > 0 {
+				topics = append(topics, topic)
+			}
 			continue
 		}
 		for _, p := range d.partitions {
@@ -256,11 +304,14 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 			}
 			if !filtered || (under && p.factor(move) > len(p.isr)) || (unavailable && (!hasLeader || !live[p.leader])) ||
 				(underMin && (!hasLeader || len(p.isr) < minISR)) || (atMin && len(p.isr) == minISR) {
-				t.Env.Println(p.line(name, move))
+				topic.Partitions = append(topic.Partitions, p.report(move))
 			}
 		}
+		if !filtered || len(topic.Partitions) > 0 {
+			topics = append(topics, topic)
+		}
 	}
-	return nil
+	return topics, nil
 }
 
 func moveOf(moves map[kafka.TopicPartition]client.Reassignment, topic string, partition int32) *client.Reassignment {
@@ -270,18 +321,34 @@ func moveOf(moves map[kafka.TopicPartition]client.Reassignment, topic string, pa
 	return nil
 }
 
-func (p partitionDescription) line(topic string, move *client.Reassignment) string {
+func (p partitionDescription) report(move *client.Reassignment) partitionReport {
+	r := partitionReport{Partition: p.id, Leader: p.leader, Replicas: p.replicas, ISR: p.isr, ELR: p.elr, LastKnownELR: p.lastElr, hasELR: p.hasElr}
+	if move != nil {
+		r.moving, r.Adding, r.Removing = true, move.Adding, move.Removing
+	}
+	return r
+}
+
+func (t topicReport) line() string {
+	var list []string
+	for _, key := range t.configOrder {
+		list = append(list, key+"="+tool.OrNull(t.Configs[key]))
+	}
+	return fmt.Sprintf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s", t.Name, t.ID, t.PartitionCount, t.ReplicationFactor, strings.Join(list, ","))
+}
+
+func (p partitionReport) line(topic string) string {
 	var b strings.Builder
 	leader := "none"
-	if p.leader >= 0 {
-		leader = fmt.Sprint(p.leader)
+	if p.Leader >= 0 {
+		leader = fmt.Sprint(p.Leader)
 	}
-	fmt.Fprintf(&b, "\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.id, leader, tool.JoinInts(p.replicas, ","), tool.JoinInts(p.isr, ","))
-	if move != nil {
-		fmt.Fprintf(&b, "\tAdding Replicas: %s\tRemoving Replicas: %s", tool.JoinInts(move.Adding, ","), tool.JoinInts(move.Removing, ","))
+	fmt.Fprintf(&b, "\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.Partition, leader, tool.JoinInts(p.Replicas, ","), tool.JoinInts(p.ISR, ","))
+	if p.moving {
+		fmt.Fprintf(&b, "\tAdding Replicas: %s\tRemoving Replicas: %s", tool.JoinInts(p.Adding, ","), tool.JoinInts(p.Removing, ","))
 	}
-	if p.hasElr {
-		fmt.Fprintf(&b, "\tElr: %s\tLastKnownElr: %s", tool.JoinInts(p.elr, ","), tool.JoinInts(p.lastElr, ","))
+	if p.hasELR {
+		fmt.Fprintf(&b, "\tElr: %s\tLastKnownElr: %s", tool.JoinInts(p.ELR, ","), tool.JoinInts(p.LastKnownELR, ","))
 	} else {
 		b.WriteString("\tElr: N/A\tLastKnownElr: N/A")
 	}

@@ -49,9 +49,12 @@ func balanceCommand(base *maintenance) error {
 		m.Env.Println("Brokers that are down or cordoned get nothing, and their partitions stay where they are. See `highwater help drain`.")
 	}
 	all := func(safety.Partition, kafka.BrokerID) bool { return true }
-	if n := len(v.awaitingElection(all)); n > 0 {
+	n := len(v.awaitingElection(all))
+	m.report.Elections = &n
+	if n > 0 {
 		m.Env.Printf("The preferred leader will be elected in %s.\n", tool.Many(n, "partition"))
 	} else if len(moves) == 0 && len(m.throttledTopics(v)) == 0 {
+		m.change.State = nothingToDo
 		m.Env.Println("There is nothing to do.")
 		return nil
 	}

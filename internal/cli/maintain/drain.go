@@ -70,7 +70,7 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 	if err != nil {
 		return err
 	}
-	var cordon []kafka.BrokerID
+	cordon := []kafka.BrokerID{}
 	for _, id := range ids {
 		switch b, _ := v.Broker(id); {
 		case !supported:
@@ -82,6 +82,7 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 			cordon = append(cordon, id)
 		}
 	}
+	m.report.Cordon = cordon
 	if err := m.confirm(); err != nil {
 		return err
 	}
@@ -137,6 +138,7 @@ func (m *mover) undoDrain(v *clusterView, ids []kafka.BrokerID) error {
 			return fmt.Errorf("broker %d is not running; check the id, or start the broker first", id)
 		}
 	}
+	m.report.Uncordon = ids
 	m.Env.Printf("Plan: remove %s from %s.\n", cordonKey, namedNodes("broker", ids))
 	if err := m.confirm(); err != nil {
 		return err

@@ -140,8 +140,8 @@ func quoteIfOdd(text string) string {
 	return text
 }
 
-// printLaggingGroups is doctor's part. Groups belong to applications, so they are no finding.
-func (m *maintenance) printLaggingGroups() {
+// addLaggingGroups is doctor's part. Groups belong to applications, so they are no finding.
+func (m *maintenance) addLaggingGroups(c *checkup) {
 	r, err := clusterview.Reader{Links: m.Links}.Lag(lag.Query{})
 	if err != nil {
 		return // the diagnosis says which brokers don't answer
@@ -162,6 +162,6 @@ func (m *maintenance) printLaggingGroups() {
 	if len(lagging) > 0 {
 		lagging = append(r.Incomplete, lagging...) // first, because a long list is shortened
 	}
-	m.section("Groups that lag (see highwater lag):", lagging)
-	m.section("Groups whose commit a deletion has passed:", missed)
+	c.addList(levelNote, "lag", "Groups that lag (see highwater lag):", lagging, "")
+	c.addList(levelNote, "missed-records", "Groups whose commit a deletion has passed:", missed, "")
 }

@@ -32,8 +32,8 @@ type maintenance struct {
 	reported time.Time // when progress last printed a line
 	// resume tells the operator how to continue after an error or an interrupt.
 	resume string
-	// recovering is set if doctor has found a recovered quorum with partitions that wait.
-	recovering bool
+	// change says how far a command has come. drain, balance and roll print it for --json.
+	change change
 
 	// slowAnswers is for a command whose broker reads all logs before it answers. The search for a
 	// broker that runs then has probeLimit as its timeout.
@@ -41,8 +41,28 @@ type maintenance struct {
 	probeLimit  time.Duration
 }
 
+// change is what the JSON of drain, balance and roll share. It is a public interface.
+type change struct {
+	State     changeState     `json:"state"`
+	Reasons   []safety.Reason `json:"reasons"` // why it isn't safe, even if it was forced
+	Unchecked []string        `json:"unchecked"`
+}
+
+type changeState string
+
+const (
+	notStarted  changeState = "not-started" // an error, or the answer no
+	nothingToDo changeState = "nothing-to-do"
+	refused     changeState = "refused"
+	dryRun      changeState = "dry-run"
+	incomplete  changeState = "incomplete"
+	complete    changeState = "done"
+)
+
+const aboutJSONPlan = "Print the plan and the result as one JSON object, at the end. The text goes to standard error."
+
 func newMaintenance(e *tool.Env) *maintenance {
-	m := &maintenance{CommandLine: tool.NewCommandLine(e)}
+	m := &maintenance{CommandLine: tool.NewCommandLine(e), change: change{State: notStarted}}
 	m.TakesNumbers = true
 	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster. The default is $"+tool.ServersVariable+".")
 	m.commandConfig = m.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
@@ -58,17 +78,20 @@ func runMaintenance(e *tool.Env, run func(*maintenance) error) int {
 		m.Close()
 	}
 	if err == nil {
+		if m.change.State == incomplete {
+			m.change.State = complete
+		}
 		return 0
 	}
 	s := tool.Exit(2)
 	if e.Context.Err() != nil {
 		s = e.Stopped()
-		e.Errorf("Interrupted.")
+		e.FailLine("Interrupted.")
 	} else if !errors.As(err, &s) {
-		e.Errorf("highwater %s: %v", e.Name, err)
+		e.FailLine("highwater %s: %v", e.Name, err)
 	}
-	if m.resume != "" {
-		e.Errorf("%s", m.resume)
+	if m.resume != "" && s != 0 {
+		e.FailLine("%s", m.resume)
 	}
 	return int(s)
 }
@@ -191,9 +214,9 @@ func (m *maintenance) section(title string, lines []string) {
 	}
 }
 
-// someOf joins the first few names, or all with --verbose.
+// someOf joins the first few names, or all with --verbose or --json.
 func (m *maintenance) someOf(names []string) string {
-	if len(names) > 1 && m.Has(m.verbose) {
+	if len(names) > 1 && (m.Has(m.verbose) || m.Env.WantsJSON()) {
 		return strings.Join(names, ", ")
 	}
 	return clusterview.FirstFew(names)
@@ -231,9 +254,18 @@ func invalidStep(v safety.Verdict) error {
 func (m *maintenance) permit(step string, v safety.Verdict) error {
 	if step != continueStep {
 		m.printUnchecked(v)
+		for _, text := range v.Unchecked {
+			if !slices.Contains(m.change.Unchecked, text) {
+				m.change.Unchecked = append(m.change.Unchecked, text)
+			}
+		}
 	}
 	if err := invalidStep(v); err != nil || v.Safe {
 		return err
+	}
+	m.change.Reasons = append(m.change.Reasons, v.Reasons...)
+	if m.change.State == notStarted && (v.Has(safety.Impossible) || !m.Has(m.force)) {
+		m.change.State = refused
 	}
 	if v.Has(safety.Impossible) {
 		m.Env.Printf("It is not possible to %s:\n", step)
@@ -253,6 +285,7 @@ func (m *maintenance) permit(step string, v safety.Verdict) error {
 // confirm is the last step before a command changes the cluster.
 func (m *maintenance) confirm() error {
 	if m.Has(m.dryRun) {
+		m.change.State = dryRun
 		m.Env.Println("Nothing was changed (--dry-run).")
 		return tool.Exit(0)
 	}
@@ -260,6 +293,7 @@ func (m *maintenance) confirm() error {
 		m.Env.Println("Nothing was changed. In a script, use --yes.")
 		return tool.Exit(1)
 	}
+	m.change.State = incomplete
 	m.Env.Stoppable()
 	m.Env.Flush()
 	return nil

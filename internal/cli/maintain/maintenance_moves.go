@@ -31,6 +31,43 @@ type mover struct {
 	throttled map[string]bool // topics
 	resizes   bool            // the moves may change the number of replicas
 	drains    bool            // it takes over the controller's moves away from a lost broker
+	report    *movesReport
+}
+
+// movesReport is the JSON of drain and balance, which is a public interface.
+type movesReport struct {
+	Change    *change          `json:",embed"`
+	Moves     []plannedMove    `json:"moves"`
+	Brokers   []plannedBroker  `json:"brokers"`
+	Elections *int             `json:"elections,omitzero"` // only in balance
+	Cordon    []kafka.BrokerID `json:"cordon,omitzero"`    // only in drain
+	Uncordon  []kafka.BrokerID `json:"uncordon,omitzero"`  // only in drain --undo
+}
+
+type plannedMove struct {
+	Topic      string           `json:"topic"`
+	Partition  int32            `json:"partition"`
+	From       []kafka.BrokerID `json:"from"`
+	To         []kafka.BrokerID `json:"to"`
+	Bytes      int64            `json:"bytes"` // to copy
+	InProgress bool             `json:"inProgress"`
+
+	copies bool // it gets a new replica
+}
+
+type plannedBroker struct {
+	ID       kafka.BrokerID `json:"id"`
+	Rack     string         `json:"rack"`
+	Live     bool           `json:"live"`
+	Cordoned bool           `json:"cordoned"`
+	Before   brokerLoad     `json:"before"`
+	After    brokerLoad     `json:"after"`
+}
+
+type brokerLoad struct {
+	Replicas int64 `json:"replicas"`
+	Leaders  int64 `json:"preferredLeaders"`
+	Bytes    int64 `json:"bytes"`
 }
 
 // perRequest limits the partitions in a request, far below the controller's limit of 10,000.
@@ -44,6 +81,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 		"Those partitions can then be unavailable, and with fewer replicas in sync, one more failure can lose records.")
 	throttle := m.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives moving replicas.")
 	parallel := m.Value("parallel", "partitions", "How many partitions are copied at the same time.").Default("20")
+	m.JSONFlag(aboutJSONPlan)
 	if err := m.parseArgs(about); err != nil {
 		return nil, err
 	}
@@ -55,7 +93,9 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	if err != nil || n < 1 || n > perRequest {
 		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
 	}
-	return &mover{m, rate, n, map[string]bool{}, false, false}, nil
+	report := &movesReport{Change: &m.change}
+	m.Env.Result(report, nil)
+	return &mover{maintenance: m, rate: rate, parallel: n, throttled: map[string]bool{}, report: report}, nil
 }
 
 // steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
@@ -81,31 +121,23 @@ func (m *mover) steadyView() (*clusterView, error) {
 	return nil, errors.New("somebody else keeps reassigning partitions; wait until that has ended")
 }
 
-func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
-	var lines []string
+// describeMoves returns what a plan does to partitions and to brokers.
+func (v *clusterView) describeMoves(moves []safety.Move) (planned []plannedMove, brokers []plannedBroker) {
 	target := map[kafka.TopicPartition][]kafka.BrokerID{}
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
-		note := clusterview.SizeText(v.BytesLeft(move))
-		if p.Moving() {
-			note += ", in progress"
-		} else if len(clusterview.CopyTargets(p, move)) == 0 {
-			note = "only the leader"
-		}
-		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
+		target[p.ID] = move.Replicas
+		planned = append(planned, plannedMove{p.ID.Topic, p.ID.Partition, p.Replicas, move.Replicas, v.BytesLeft(move), p.Moving(), len(clusterview.CopyTargets(p, move)) > 0})
 	}
-	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), clusterview.SizeText(v.BytesLeft(moves...)))
-	m.printList(lines)
-	type load struct{ replicas, leaders, bytes int64 }
-	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
+	before, after := map[kafka.BrokerID]brokerLoad{}, map[kafka.BrokerID]brokerLoad{}
 	for _, p := range v.Partitions {
-		add := func(to map[kafka.BrokerID]load, replicas []kafka.BrokerID) {
+		add := func(to map[kafka.BrokerID]brokerLoad, replicas []kafka.BrokerID) {
 			for i, id := range v.LeaderRacks.Order(replicas) {
 				l := to[id]
 				if i == 0 {
-					l.leaders++
+					l.Leaders++
 				}
-				to[id] = load{l.replicas + 1, l.leaders, l.bytes + p.Size}
+				to[id] = brokerLoad{l.Replicas + 1, l.Leaders, l.Bytes + p.Size}
 			}
 		}
 		if target[p.ID] == nil {
@@ -114,16 +146,39 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		add(before, p.Replicas)
 		add(after, target[p.ID])
 	}
+	for _, b := range v.Brokers {
+		brokers = append(brokers, plannedBroker{b.ID, b.Rack, b.Live, b.Cordoned, before[b.ID], after[b.ID]})
+	}
+	return planned, brokers
+}
+
+// printPlan prints a plan, and adds it to the report. drain may make more than one.
+func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
+	planned, brokers := v.describeMoves(moves)
+	m.report.Moves, m.report.Brokers = append(m.report.Moves, planned...), brokers
+	var lines []string
+	var bytes int64
+	for _, p := range planned {
+		note := clusterview.SizeText(p.Bytes)
+		if p.InProgress {
+			note += ", in progress"
+		} else if !p.copies {
+			note = "only the leader"
+		}
+		lines, bytes = append(lines, fmt.Sprintf("%s-%d: %v -> %v (%s)", p.Topic, p.Partition, p.From, p.To, note)), bytes+p.Bytes
+	}
+	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(planned), "partition"), clusterview.SizeText(bytes))
+	m.printList(lines)
 	w := tabwriter.NewWriter(m.Env.Stdout, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(w, "\nBROKER\tRACK\tREPLICAS\tPREFERRED LEADERS\tSIZE")
-	for _, b := range v.Brokers {
-		x, y, state := before[b.ID], after[b.ID], ""
+	for _, b := range brokers {
+		x, y, state := b.Before, b.After, ""
 		if !b.Live {
 			state = " (down)"
 		} else if b.Cordoned {
 			state = " (cordoned)"
 		}
-		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, clusterview.SizeText(x.bytes), clusterview.SizeText(y.bytes))
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.Replicas, y.Replicas, x.Leaders, y.Leaders, clusterview.SizeText(x.Bytes), clusterview.SizeText(y.Bytes))
 	}
 	fmt.Fprintln(w)
 	return w.Flush()

@@ -142,3 +142,9 @@ func TestConnectOptions(t *testing.T) {
 	f("east:1", "--bootstrap-server west:1,west:2", "--bootstrap-server", "west:1,west:2")
 	f("east:1", `--bootstrap-server east:1 --command-config '/my files/it'\''s'`, "--bootstrap-server", "east:1", "--command-config=/my files/it's")
 }
+
+func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) {
+	var c checkup
+	m.addDiagnosis(&c, x, false, func() {})
+	m.printCheckup(&c)
+}

@@ -45,6 +45,20 @@ type roller struct {
 	pause     time.Duration
 	leadAfter time.Duration
 	first     *clusterView // the cluster before the first restart
+	report    rollReport
+}
+
+// rollReport is the JSON of roll, which is a public interface.
+type rollReport struct {
+	Change   *change          `json:",embed"`
+	Restarts []plannedRestart `json:"restarts"`
+	LeftOut  []kafka.BrokerID `json:"leftOut"` // because they are down
+}
+
+type plannedRestart struct {
+	Node    kafka.BrokerID `json:"node"`
+	Command string         `json:"command"`
+	Done    bool           `json:"done"` // the node is back and in sync
 }
 
 func RunRoll(e *tool.Env) int { return runMaintenance(e, rollCommand) }
@@ -56,10 +70,12 @@ func rollCommand(m *maintenance) (err error) {
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
 	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default(safety.RestartPause.String())
 	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default(safety.LeadAfter.String())
+	m.JSONFlag(aboutJSONPlan)
 	if err := m.parseArgs(aboutRoll); err != nil {
 		return err
 	}
-	r := &roller{maintenance: m}
+	r := &roller{maintenance: m, report: rollReport{Change: &m.change}}
+	m.Env.Result(&r.report, nil)
 	if r.command, err = m.Get(restart); err != nil || (!strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}")) {
 		return errors.New("say how a node is restarted, with {id} or {host} in the command, for example " + restartExample)
 	}
@@ -89,19 +105,19 @@ func rollCommand(m *maintenance) (err error) {
 		ids = r.first.restartOrder()
 		for _, id := range r.first.nodes() {
 			if !slices.Contains(ids, id) {
+				r.report.LeftOut = append(r.report.LeftOut, id)
 				r.Env.Printf("Broker %d is down and is left out.\n", id)
 			}
 		}
 	}
-	commands, err := r.plan(ids)
-	if err != nil {
+	if err := r.plan(ids); err != nil {
 		return err
 	}
 	if err := m.confirm(); err != nil {
 		return err
 	}
 	defer r.holdReplacements()()
-	return r.roll(ids, commands)
+	return r.roll(ids)
 }
 
 // nodes returns all brokers and voters.
@@ -158,20 +174,21 @@ func restartCommand(template string, id kafka.BrokerID, addr string) (string, er
 	return strings.NewReplacer("{id}", fmt.Sprint(id), "{host}", host).Replace(template), nil
 }
 
-// plan prints and checks the restarts, and returns their commands.
-func (r *roller) plan(ids []kafka.BrokerID) (commands []string, err error) {
+// plan prints and checks the restarts, and adds them to the report.
+func (r *roller) plan(ids []kafka.BrokerID) error {
 	var lines []string
 	var verdicts []safety.Verdict
 	for _, id := range ids {
 		verdict := safety.Stop(&r.first.Cluster, id)
 		command, err := restartCommand(r.command, id, r.first.address(id))
 		if err := cmp.Or(invalidStep(verdict), err); err != nil {
-			return nil, err
+			return err
 		}
-		if i := slices.Index(commands, command); i >= 0 {
-			return nil, fmt.Errorf("nodes %d and %d have the same host; use {id} in --restart", ids[i], id)
+		if i := slices.IndexFunc(r.report.Restarts, func(p plannedRestart) bool { return p.Command == command }); i >= 0 {
+			return fmt.Errorf("nodes %d and %d have the same host; use {id} in --restart", ids[i], id)
 		}
-		commands, verdicts, lines = append(commands, command), append(verdicts, verdict), append(lines, fmt.Sprintf("node %d: %s", id, command))
+		r.report.Restarts = append(r.report.Restarts, plannedRestart{Node: id, Command: command})
+		verdicts, lines = append(verdicts, verdict), append(lines, fmt.Sprintf("node %d: %s", id, command))
 	}
 	r.Env.Printf("Plan: restart %s, one at a time.\n", tool.Many(len(ids), "node"))
 	r.printList(lines)
@@ -180,16 +197,16 @@ func (r *roller) plan(ids []kafka.BrokerID) (commands []string, err error) {
 			r.Env.Printf("Node %d is not in service. If it doesn't run, start it first.\n", id)
 		}
 		if err := r.permit(fmt.Sprint("stop node ", id), verdicts[i]); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if missing := r.missing(r.first, kafka.NoBroker); missing != "" {
 		r.Env.Printf("The first restart has to wait, because %s. --force ignores what is out of sync now.\n", missing)
 	}
-	return commands, nil
+	return nil
 }
 
-func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
+func (r *roller) roll(ids []kafka.BrokerID) error {
 	v, err := r.awaitSync(kafka.NoBroker)
 	if err != nil {
 		return err
@@ -212,7 +229,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		r.Env.Flush()
 		r.announce(v, id)
 		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)
-		if err := r.restart(v, id, commands[i]); err != nil {
+		if err := r.restart(v, id, r.report.Restarts[i].Command); err != nil {
 			return fmt.Errorf("restart node %d: %w", id, err)
 		}
 		if v, err = r.awaitSync(id); err != nil {
@@ -229,6 +246,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 			return err
 		}
 		v.Brokers, v.Partitions, v.Index = elected.Brokers, elected.Partitions, elected.Index
+		r.report.Restarts[i].Done = true
 		r.Env.Printf("Node %d is back and in sync.\n", id)
 	}
 	r.Env.Printf("Restarted %s in %v.\n", tool.Many(len(ids), "node"), time.Since(began).Round(100*time.Millisecond))
@@ -296,6 +314,9 @@ func (r *roller) restart(v *clusterView, id kafka.BrokerID, command string) erro
 	}
 	// Not pipes: a node that the command starts may inherit them, and outlives this process.
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if r.Env.WantsJSON() {
+		cmd.Stdout = os.Stderr
+	}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, admin.AnswerTimeout
 	if err := cmd.Run(); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("the command has not ended within %v; it must start the node in the background", r.timeout)
