@@ -123,8 +123,7 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 	}
 	var requests context.Context
 	requests, c.abort = context.WithCancelCause(context.Background())
-	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c, &c.budget), kgo.WithDecompressor(&c.budget),
-		kgo.RetryBackoffFn(c.budget.Backoff(conf.RetryBackoff())))
+	opts = append(append(opts, kgo.WithContext(requests), kgo.WithHooks(c)), c.budget.configure(conf)...)
 	if c.Client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fail(err)
 	}
@@ -383,7 +382,7 @@ func (c *Consumer) Poll(ctx context.Context, timeout time.Duration) error {
 		}
 		c.Client.AllowRebalance()
 		fetches := c.Client.PollRecords(ctx, c.MaxRecords)
-		c.budget.Reset(c.Client.BufferedFetchBytes() + c.Client.BufferedFetchRecords()*RecordOverhead)
+		c.budget.polled(c.Client)
 		c.failed = noOffset(fetches)
 		if c.failed != nil {
 			return c.failed

@@ -104,14 +104,6 @@ func (b *Budget) Backoff(usual func(int) time.Duration) func(int) time.Duration 
 // size in the Budget.
 var largeBatch sync.Mutex
 
-// pollBudget is the decompressor of a Consumer. A round lasts from one poll to the next.
-type pollBudget struct{ Budget }
-
-// Decompress implements kgo.Decompressor. The records of two rounds are in memory at a time.
-func (b *pollBudget) Decompress(src []byte, c kgo.CompressionCodecType) ([]byte, error) {
-	return b.Budget.Decompress(int64(record.MaxHeld()/2), src, c)
-}
-
 // responseBudget is the decompressor for one round of a response to a ShareConsumer.
 type responseBudget struct {
 	Budget

@@ -19,7 +19,7 @@ func TestBudget(t *testing.T) {
 	e := recordtest.Entry{Value: make([]byte, 3<<20)}
 	want := recordtest.Packing{Magic: 2}.Pack(t, 0, e).Payload()
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
-		var b pollBudget
+		b := FetchBudget{Share: 2 << 20}
 		src := recordtest.Packing{Magic: 2, Codec: c}.Pack(t, 0, e).Payload()
 		for range 2 {
 			if got, err := b.Decompress(src, kgo.CompressionCodecType(c)); err != nil || string(got) != string(want) {

@@ -1,9 +1,7 @@
 package mirrorloop
 
 import (
-	"errors"
 	"sync"
-	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,38 +11,17 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// budget bounds the memory of fetched records. fetch.max.bytes alone doesn't: franz-go decompresses
-// a whole response at once, which can make it hundreds of times larger. So a budget refuses to
-// decompress more than its share for one round. The refused batches are fetched again, and the
-// fetches shrink until that is rare.
+// budget bounds the memory of fetched records.
 type budget struct {
-	share        int64 // bytes in one round
-	decompressed client.Budget
-	refused      atomic.Bool
+	client.FetchBudget
 	// alone means that the current round is so large that the next one starts only at its end.
 	alone bool
-
-	// fetchBytes is the current size of a fetch, up to the configured one.
-	fetchBytes, mostBytes, partitionBytes int32
 }
-
-const leastFetch = 16 << 10
 
 // newBudget returns a budget in which the round being written and the next one take about half of
 // buffer.memory. The producer's copy and the garbage take the rest.
-func newBudget(consumer, producer *clientconf.Config) *budget {
-	size := func(key string) int32 { return int32(min(max(consumer.Int(key), 1), 1<<30)) }
-	most := size("fetch.max.bytes")
-	return &budget{share: producer.Int("buffer.memory") / 4, fetchBytes: most, mostBytes: most, partitionBytes: size("max.partition.fetch.bytes")}
-}
-
-// Decompress implements kgo.Decompressor. It never refuses the first batch of a round.
-func (b *budget) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
-	out, err := b.decompressed.Decompress(b.share, src, codec)
-	if errors.Is(err, client.ErrOverBudget) {
-		b.refused.Store(true)
-	}
-	return out, err
+func newBudget(producer *clientconf.Config) *budget {
+	return &budget{FetchBudget: client.FetchBudget{Share: producer.Int("buffer.memory") / 4}}
 }
 
 // nextRound starts a new share, and fits the fetches to the weight of the round that was just
@@ -54,25 +31,17 @@ func (b *budget) nextRound(consumer *kgo.Client, chunks []*chunk) {
 	for _, c := range chunks {
 		weight += c.weight
 	}
-	b.alone = weight > max(2*b.share, int64(record.MaxHeld()/2))
+	b.alone = weight > max(2*b.Share, int64(record.MaxHeld()/2))
 	if !b.alone {
-		b.decompressed.Reset(0)
+		b.Reset(0)
 	}
-	switch {
-	case b.refused.Swap(false) || weight > 2*b.share:
-		b.fetchBytes = min(max(b.fetchBytes/2, leastFetch), b.mostBytes)
-	case weight < b.share/2 && b.fetchBytes < b.mostBytes:
-		b.fetchBytes = int32(min(int64(b.fetchBytes)*5/4, int64(b.mostBytes)))
-	default:
-		return
-	}
-	consumer.UpdateFetchMaxBytes(b.fetchBytes, min(b.fetchBytes, b.partitionBytes))
+	b.Fit(consumer, weight)
 }
 
 // endRound follows the writing of a round.
 func (b *budget) endRound() {
 	if b.alone {
-		b.decompressed.Reset(0)
+		b.Reset(0)
 	}
 }
 

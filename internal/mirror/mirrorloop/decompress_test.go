@@ -48,7 +48,7 @@ func TestLargeRoundIsAlone(t *testing.T) {
 	defer consumer.Close()
 	f := func(size int, meanwhile error) {
 		t.Helper()
-		b := &budget{share: 1000, fetchBytes: 1 << 20, mostBytes: 1 << 20, partitionBytes: 1 << 20}
+		b := &budget{FetchBudget: client.FetchBudget{Share: 1000}}
 		src := recordtest.Packing{Magic: 2, Codec: codec.Zstd}.Pack(t, 0, recordtest.Entry{Value: make([]byte, size)}).Payload()
 		expect := func(want error) {
 			t.Helper()

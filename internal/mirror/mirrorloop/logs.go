@@ -17,6 +17,7 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
 )
@@ -197,7 +198,7 @@ type logReader struct {
 // Read implements mirror.Reader.
 func (l *logReader) Read(from kafka.Offset) (entries []mirror.Entry, next kafka.Offset, err error) {
 	r := reader{cluster: l.reader, spans: map[kafka.TopicPartition]span{l.tp: {from, math.MaxInt64}}, committed: l.committed, epoch: l.epoch,
-		decompressor: &budget{share: 4 << 20},
+		decompressor: &client.FetchBudget{Share: 4 << 20},
 		each: func(_ kafka.TopicPartition, r *kgo.Record) bool {
 			entries = append(entries, entryOf(r))
 			return true

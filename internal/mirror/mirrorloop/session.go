@@ -95,10 +95,9 @@ func (s *session) open(ctx context.Context) error {
 		}
 		starts[p.Topic][p.Partition] = kgo.NewOffset().At(p.Next).WithEpoch(p.Epoch)
 	}
-	s.budget = newBudget(conf, s.producer.conf)
-	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}),
-		kgo.WithDecompressor(s.budget), kgo.RetryBackoffFn(s.budget.decompressed.Backoff(conf.RetryBackoff())))
+	s.budget = newBudget(s.producer.conf)
+	s.consumer, err = s.connect(s.Source, conf, append(s.budget.Configure(conf), kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}))...)
 	if err == nil {
 		s.announceTopics(ctx)
 	}
