@@ -105,8 +105,8 @@ func (t *aclsTool) run() error {
 	return t.change(resources, t.removeACLs)
 }
 
-// change checks the entries of all resources, and then calls apply for each resource.
-func (t *aclsTool) change(resources []aclResource, apply func(aclResource, []aclEntry) error) (err error) {
+// change checks the entries of all resources, and then applies them.
+func (t *aclsTool) change(resources []aclResource, apply func(aclSet) error) (err error) {
 	if len(resources) == 0 {
 		return t.Usage("You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
 	}
@@ -119,39 +119,49 @@ func (t *aclsTool) change(resources []aclResource, apply func(aclResource, []acl
 			return err
 		}
 	}
+	return apply(set)
+}
+
+// aclsPerRequest stays far below what a controller changes at once. A filter can match many ACLs.
+const aclsPerRequest = 200
+
+func (t *aclsTool) addACLs(set aclSet) error {
+	for _, entries := range set {
+		if len(entries) == 0 {
+			return t.Usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+		}
+	}
+	existing, err := t.describe(set.sorted()...)
+	if err != nil {
+		return err
+	}
+	var creations []kmsg.CreateACLsRequestCreation
 	for _, r := range set.sorted() {
-		if err := apply(r, set[r]); err != nil {
+		var added []aclEntry
+		for _, e := range set[r] {
+			if slices.Contains(existing[r], e) {
+				t.Env.Printf("Acl (pattern=%v, entry=%v) already exists.\n", r, e)
+				continue
+			}
+			added = append(added, e)
+			creations = append(creations, kmsg.CreateACLsRequestCreation{
+				ResourceType: r.kind, ResourceName: r.name, ResourcePatternType: r.pattern,
+				Principal: e.principal, Host: e.host, Operation: e.operation, PermissionType: e.permission,
+			})
+		}
+		if len(added) > 0 {
+			t.Env.Printf("Adding ACLs for resource `%v`: \n %s\n", r, aclLines(added))
+		}
+	}
+	for some := range slices.Chunk(creations, aclsPerRequest) {
+		if err := t.create(&kmsg.CreateACLsRequest{Creations: some}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *aclsTool) addACLs(r aclResource, entries []aclEntry) error {
-	if len(entries) == 0 {
-		return t.Usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
-	}
-	existing, err := t.describe(r)
-	if err != nil {
-		return err
-	}
-	req := kmsg.NewPtrCreateACLsRequest()
-	var added []aclEntry
-	for _, e := range entries {
-		if slices.Contains(existing[r], e) {
-			t.Env.Printf("Acl (pattern=%v, entry=%v) already exists.\n", r, e)
-			continue
-		}
-		added = append(added, e)
-		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType: r.kind, ResourceName: r.name, ResourcePatternType: r.pattern,
-			Principal: e.principal, Host: e.host, Operation: e.operation, PermissionType: e.permission,
-		})
-	}
-	if len(added) == 0 {
-		return nil
-	}
-	t.Env.Printf("Adding ACLs for resource `%v`: \n %s\n", r, aclLines(added))
+func (t *aclsTool) create(req *kmsg.CreateACLsRequest) error {
 	resp, err := t.admin.Controller("createAcls", req)
 	if err != nil {
 		return client.ExecutionError(err)
@@ -164,23 +174,44 @@ func (t *aclsTool) addACLs(r aclResource, entries []aclEntry) error {
 	return nil
 }
 
-// removeACLs removes all ACLs of the resource if there are no entries.
-func (t *aclsTool) removeACLs(r aclResource, entries []aclEntry) error {
-	req := kmsg.NewPtrDeleteACLsRequest()
+func (t *aclsTool) removeACLs(set aclSet) error {
+	var filters []kmsg.DeleteACLsRequestFilter
+	for _, r := range set.sorted() {
+		confirmed, err := t.confirmedFilters(r, set[r])
+		if err != nil {
+			return err
+		}
+		filters = append(filters, confirmed...)
+	}
+	for some := range slices.Chunk(filters, aclsPerRequest) {
+		if err := t.delete(&kmsg.DeleteACLsRequest{Filters: some}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// confirmedFilters returns none if the user declines. Without entries, the filter matches all ACLs
+// of the resource.
+func (t *aclsTool) confirmedFilters(r aclResource, entries []aclEntry) (filters []kmsg.DeleteACLsRequestFilter, _ error) {
 	filter := kmsg.DeleteACLsRequestFilter{
 		ResourceType: r.kind, ResourceName: &r.name, ResourcePatternType: r.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
 	}
 	action := "remove ACLs: \n " + aclLines(entries) + " from"
 	if len(entries) == 0 {
-		action, req.Filters = "delete all ACLs for", append(req.Filters, filter)
+		action, filters = "delete all ACLs for", append(filters, filter)
 	}
 	for _, e := range entries {
 		filter.Principal, filter.Host, filter.Operation, filter.PermissionType = &e.principal, &e.host, e.operation, e.permission
-		req.Filters = append(req.Filters, filter)
+		filters = append(filters, filter)
 	}
 	if yes, err := t.confirm(fmt.Sprintf("Are you sure you want to %s resource filter `%v`? (y/n)", action, r)); !yes {
-		return err
+		return nil, err
 	}
+	return filters, nil
+}
+
+func (t *aclsTool) delete(req *kmsg.DeleteACLsRequest) error {
 	resp, err := t.admin.Controller("deleteAcls", req)
 	if err != nil {
 		return client.ExecutionError(err)
@@ -283,28 +314,55 @@ func (s aclSet) report() (out aclsReport) {
 	return out
 }
 
+// fewFilters is the number of filters that get a request each. DescribeAcls takes no list.
+const fewFilters = 8
+
 // describe returns the ACLs that match any of the filters.
 func (t *aclsTool) describe(filters ...aclResource) (aclSet, error) {
-	set := aclSet{}
+	set, byType := aclSet{}, map[aclResource]map[string]bool{}
 	for _, f := range filters {
-		req := &kmsg.DescribeACLsRequest{ResourceType: f.kind, ResourcePatternType: f.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
-		if f.kind != kmsg.ACLResourceTypeAny {
-			req.ResourceName = &f.name
-		}
-		m, err := t.admin.Controller("describeAcls", req)
-		if err != nil {
-			return nil, client.ExecutionError(err)
-		}
-		resp := m.(*kmsg.DescribeACLsResponse)
-		if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-			return nil, client.ExecutionError(err)
-		}
-		for _, x := range resp.Resources {
-			r := aclResource{x.ResourceType, x.ResourceName, x.ResourcePatternType}
-			for _, a := range x.ACLs {
-				set[r] = append(set[r], aclEntry{a.Principal, a.Host, a.Operation, a.PermissionType})
+		if len(filters) <= fewFilters || f.pattern == kmsg.ACLResourcePatternTypeMatch {
+			if err := t.describeInto(set, f, nil); err != nil {
+				return nil, err
 			}
+			continue
+		}
+		nameless := aclResource{kind: f.kind, pattern: f.pattern}
+		if byType[nameless] == nil {
+			byType[nameless] = map[string]bool{}
+		}
+		byType[nameless][f.name] = true
+	}
+	for f, names := range byType {
+		if err := t.describeInto(set, f, names); err != nil {
+			return nil, err
 		}
 	}
 	return set, nil
+}
+
+// describeInto adds the ACLs that match a filter. If names isn't nil, it replaces the filter's name.
+func (t *aclsTool) describeInto(set aclSet, f aclResource, names map[string]bool) error {
+	req := &kmsg.DescribeACLsRequest{ResourceType: f.kind, ResourcePatternType: f.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
+	if f.kind != kmsg.ACLResourceTypeAny && names == nil {
+		req.ResourceName = &f.name
+	}
+	m, err := t.admin.Controller("describeAcls", req)
+	if err != nil {
+		return client.ExecutionError(err)
+	}
+	resp := m.(*kmsg.DescribeACLsResponse)
+	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return client.ExecutionError(err)
+	}
+	for _, x := range resp.Resources {
+		if names != nil && !names[x.ResourceName] {
+			continue
+		}
+		r := aclResource{x.ResourceType, x.ResourceName, x.ResourcePatternType}
+		for _, a := range x.ACLs {
+			set[r] = append(set[r], aclEntry{a.Principal, a.Host, a.Operation, a.PermissionType})
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -330,27 +331,22 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 	pending := sortedReplicas(target)
 	for len(pending) > 0 {
 		var again []replicaKey
+		var failed *client.JavaError
+		refusals := t.requestDirs(target, pending, min(t.admin.Timeout, max(wait, AnswerTimeout)))
 		for _, k := range pending {
-			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-			req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: target[k], Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: k.Topic, Partitions: []int32{k.Partition}}}}}
-			r, err := t.admin.Broker("alterReplicaLogDirs", k.broker, min(t.admin.Timeout, max(wait, AnswerTimeout)), req)
-			if err == nil {
-				for _, topic := range r.(*kmsg.AlterReplicaLogDirsResponse).Topics {
-					for _, p := range topic.Partitions {
-						if e := client.CodeError(p.ErrorCode, nil); e != nil {
-							err = e
-						}
-					}
-				}
-			}
+			err := refusals[k]
 			if err != nil && client.JavaCode(err) == kerr.ReplicaNotAvailable.Code {
 				again = append(again, k)
 				continue
 			}
 			if err != nil {
-				return &client.JavaError{Class: "org.apache.kafka.tools.AdminCommandFailedException", Text: "Failed to alter dir for " + k.String(), Inner: client.ExecutionError(err)}
+				failed = cmp.Or(failed, &client.JavaError{Class: "org.apache.kafka.tools.AdminCommandFailedException", Text: "Failed to alter dir for " + k.String(), Inner: client.ExecutionError(err)})
+				continue
 			}
 			t.Env.Printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", target[k], k.Topic, k.Partition, k.broker)
+		}
+		if failed != nil {
+			return failed
 		}
 		pending = again
 		if len(pending) == 0 {
@@ -372,4 +368,40 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 		}
 	}
 	return nil
+}
+
+// requestDirs sends one request to each broker, and returns the errors of the replicas.
+func (t *reassignTool) requestDirs(target map[replicaKey]string, replicas []replicaKey, timeout time.Duration) map[replicaKey]error {
+	byBroker := map[int32][]replicaKey{}
+	for _, k := range replicas {
+		byBroker[k.broker] = append(byBroker[k.broker], k)
+	}
+	refusals := map[replicaKey]error{}
+	for id, keys := range byBroker {
+		byDir := map[string][]kafka.TopicPartition{}
+		for _, k := range keys {
+			byDir[target[k]] = append(byDir[target[k]], k.TopicPartition)
+		}
+		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+		for dir, partitions := range byDir {
+			d := kmsg.AlterReplicaLogDirsRequestDir{Dir: dir}
+			client.ByTopic(partitions, func(topic string, partitions []int32) {
+				d.Topics = append(d.Topics, kmsg.AlterReplicaLogDirsRequestDirTopic{Topic: topic, Partitions: partitions})
+			})
+			req.Dirs = append(req.Dirs, d)
+		}
+		r, err := t.admin.Broker("alterReplicaLogDirs", id, timeout, req)
+		if err != nil {
+			for _, k := range keys {
+				refusals[k] = err
+			}
+			continue
+		}
+		for _, topic := range r.(*kmsg.AlterReplicaLogDirsResponse).Topics {
+			for _, p := range topic.Partitions {
+				refusals[replicaKey{kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, id}] = client.ErrorOf(client.CodeError(p.ErrorCode, nil))
+			}
+		}
+	}
+	return refusals
 }

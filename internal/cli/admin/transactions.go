@@ -125,30 +125,28 @@ func listTransactions(e *tool.Env, a *client.Admin, n *tool.Namespace) error {
 	return nil
 }
 
-// describeTransactionalID requests the state of a transactional id.
-func describeTransactionalID(a *client.Admin, id string) (*kmsg.DescribeTransactionsResponseTransactionState, client.Coordinator, error) {
-	req := kmsg.NewPtrDescribeTransactionsRequest()
-	req.TransactionalIDs = []string{id}
-	first := func(r kmsg.Response) int16 {
-		if s := r.(*kmsg.DescribeTransactionsResponse).TransactionStates; len(s) > 0 {
-			return s[0].ErrorCode
-		}
-		return kerr.UnknownServerError.Code
-	}
-	r, node, err := a.CoordinatorOf("describeTransactions", 1, id, req, first)
-	if err != nil {
-		return nil, node, err
-	}
-	switch code := first(r); code {
-	case 0:
-		return &r.(*kmsg.DescribeTransactionsResponse).TransactionStates[0], node, nil
-	case kerr.TransactionalIDNotFound.Code:
-		err := client.CodeError(code, nil)
-		err.Text = fmt.Sprintf("DescribeTransactions request for transactionalId `%s` failed because the ID could not be found", id)
-		return nil, node, err
-	default:
-		return nil, node, client.CodeError(code, nil)
-	}
+type transactionState = kmsg.DescribeTransactionsResponseTransactionState
+
+// describeTransactions requests the states of transactional ids.
+func describeTransactions(a *client.Admin, ids ...string) map[string]client.Answer[*transactionState] {
+	return client.CoordinatorCall[*transactionState]{
+		Name: "describeTransactions", Kind: 1,
+		Request: func(ids []string) kmsg.Request { return &kmsg.DescribeTransactionsRequest{TransactionalIDs: ids} },
+		Read: func(_ []string, resp kmsg.Response, answer func(string, *transactionState, error)) {
+			for _, s := range resp.(*kmsg.DescribeTransactionsResponse).TransactionStates {
+				err := client.CodeError(s.ErrorCode, nil)
+				if s.ErrorCode == kerr.TransactionalIDNotFound.Code {
+					err.Text = fmt.Sprintf("DescribeTransactions request for transactionalId `%s` failed because the ID could not be found", s.TransactionalID)
+				}
+				answer(s.TransactionalID, &s, client.ErrorOf(err))
+			}
+		},
+	}.Ask(a, ids...)
+}
+
+func describeTransactionalID(a *client.Admin, id string) (*transactionState, client.Coordinator, error) {
+	answer := describeTransactions(a, id)[id]
+	return answer.Value, answer.Node, answer.Err
 }
 
 func describeTransaction(e *tool.Env, a *client.Admin, id string) error {
@@ -489,8 +487,13 @@ func hangingProducers(a *client.Admin, open []openTransaction) ([]openTransactio
 		return nil, tool.Tersef("Failed to list transactions for %d producers: %s%s", len(req.ProducerIDFilters), err.Error(), debugHint)
 	}
 	known := map[int64][]kafka.TopicPartition{}
+	var ids []string
 	for _, l := range listed {
-		t, _, err := describeTransactionalID(a, l.TransactionalID)
+		ids = append(ids, l.TransactionalID)
+	}
+	described := describeTransactions(a, ids...)
+	for _, l := range listed {
+		t, err := described[l.TransactionalID].Value, described[l.TransactionalID].Err
 		if client.JavaCode(err) == kerr.TransactionalIDNotFound.Code {
 			continue
 		}
