@@ -98,6 +98,34 @@ func TestJSONOfKafkasTools(t *testing.T) {
 	f("acls --list --principal User:ann", 0, ann)
 }
 
+func TestJSONOfGroupsAndConfigs(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a", "retention.ms=86400000")
+	v.Expect("", lookup("verifiable-producer").Run, "--topic", "a", "--max-messages", "2")
+	v.Expect("", lookup("configs").Run, "--alter", "--user", "ann", "--add-config", "SCRAM-SHA-256=[password=secret]")
+	v.Expect("", lookup("configs").Run, "--alter", "--user-defaults", "--add-config", "producer_byte_rate=1024")
+	f := func(command string, status int, want string) { t.Helper(); expectJSON(t, v, command, status, want) }
+
+	f("configs --describe --topic a", 0, `{"entities": [{"type": "topics", "name": "a", "configs": [
+		{"name": "retention.ms", "value": "86400000", "source": "DYNAMIC_TOPIC_CONFIG", "sensitive": false}]}], "quotas": [], "credentials": [], "errors": []}`)
+	f("configs --describe --entity-type users", 0, `{"entities": [], "quotas": [{"entity": {"user": null}, "values": {"producer_byte_rate": 1024}}],
+		"credentials": [{"user": "ann", "mechanism": "SCRAM-SHA-256", "iterations": 4096}], "errors": []}`)
+	f("configs --alter --topic a --add-config retention.ms=1", 1, `{"errors": ["Option \"[json]\" can't be used with…"]}`)
+
+	const reset = "consumer-groups --reset-offsets --group g --topic a --to-offset 1 "
+	const plan = `, "offsets": [{"group": "g", "topic": "a", "partition": 0, "newOffset": 1}], "errors": []}`
+	f(reset+"--dry-run", 0, `{"executed": false`+plan)
+	f("consumer-groups --list", 0, `{"groups": [], "errors": []}`)
+	f(reset+"--execute", 0, `{"executed": true`+plan)
+	f("consumer-groups --delete --group g", 1, `{"errors": ["Option \"[json]\" can't be used with…"]}`)
+	f("consumer-groups --list", 0, `{"groups": [{"name": "g", "type": "Classic", "state": "Empty"}], "errors": []}`)
+	const group = `{"groups": [{"name": "g", "state": "Empty", "coordinator": {"id": 1, "host": "…", "port": "#"}, "assignor": "", "epoch": -1, "targetEpoch": -1, "members": []`
+	f("consumer-groups --describe --group g --state", 0, group+`}], "errors": []}`)
+	f("consumer-groups --describe --group g --group absent", 1, group+`, "offsets": [{"topic": "a", "partition": 0, "currentOffset": 1, "leaderEpoch": -1,
+		"logEndOffset": 2, "lag": 1, "memberId": "", "host": "", "clientId": ""}]}], "errors": ["absent…"]}`)
+}
+
 func TestJSONOfMaintenance(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t)

@@ -99,7 +99,8 @@ func (r *coordinatorRound[T]) find(ctx context.Context) (map[Coordinator][]strin
 	}
 	byNode := map[Coordinator][]string{}
 	for _, c := range found.Coordinators {
-		if node := (Coordinator{c.NodeID, c.Host, c.Port}); c.ErrorCode == 0 {
+		if c.ErrorCode == 0 {
+			node := Coordinator{c.NodeID, c.Host, c.Port}
 			byNode[node] = append(byNode[node], c.Key)
 		} else {
 			r.settle(c.Key, Answer[T]{Err: CodeError(c.ErrorCode, c.ErrorMessage)})

@@ -30,7 +30,8 @@ func (a *Admin) sendAll(ctx context.Context, all []*exchange) {
 	}
 	var wg sync.WaitGroup
 	for _, x := range all {
-		if x.err = unreached[x.node]; x.err == nil {
+		x.err = unreached[x.node]
+		if x.err == nil {
 			wg.Go(func() { x.resp, x.err = links[x.node].Request(ctx, x.req) })
 		}
 	}
@@ -84,7 +85,8 @@ func (a *Admin) askLeaders(all ...*exchange) {
 		if x.err == nil {
 			continue
 		}
-		if x.err = FinalError(x.err); x.err == nil {
+		x.err = FinalError(x.err)
+		if x.err == nil {
 			x.err = CodeError(kerr.NetworkException.Code, nil)
 		}
 	}

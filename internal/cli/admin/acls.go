@@ -341,7 +341,7 @@ func (t *aclsTool) describe(filters ...aclResource) (aclSet, error) {
 	return set, nil
 }
 
-// describeInto adds the ACLs that match a filter. If names isn't nil, it replaces the filter's name.
+// describeInto adds the ACLs that match a filter. names, if any, replace the filter's name.
 func (t *aclsTool) describeInto(set aclSet, f aclResource, names map[string]bool) error {
 	req := &kmsg.DescribeACLsRequest{ResourceType: f.kind, ResourcePatternType: f.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
 	if f.kind != kmsg.ACLResourceTypeAny && names == nil {

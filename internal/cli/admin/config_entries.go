@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -74,21 +77,37 @@ func configNames(r resourceConfigs) []string {
 // describeConfigs returns the configurations of resources of one type. node is the id of the broker
 // to query, or -1 for any.
 func describeConfigs(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (map[string]resourceConfigs, error) {
+	all := make(map[string]resourceConfigs, len(names))
+	for some := range slices.Chunk(names, configsPerRequest) {
+		got, refused, err := describeEachConfig(a, kind, some, synonyms, node)
+		for _, name := range some {
+			err = cmp.Or(err, refused[name])
+		}
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, got)
+	}
+	return all, nil
+}
+
+// describeEachConfig is like describeConfigs, but sends one request, and goes on after the error
+// of a resource.
+func describeEachConfig(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (_ map[string]resourceConfigs, refused map[string]error, _ error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = synonyms
 	for _, n := range names {
-		rr := kmsg.NewDescribeConfigsRequestResource()
-		rr.ResourceType, rr.ResourceName, rr.ConfigNames = kind, n, nil
-		req.Resources = append(req.Resources, rr)
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: n})
 	}
 	r, err := a.Broker("describeConfigs", node, max(a.Timeout, time.Millisecond), req)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	out := make(map[string]resourceConfigs)
+	out, refused := map[string]resourceConfigs{}, map[string]error{}
 	for _, res := range r.(*kmsg.DescribeConfigsResponse).Resources {
 		if err := client.CodeError(res.ErrorCode, res.ErrorMessage); err != nil {
-			return nil, err
+			refused[res.ResourceName] = err
+			continue
 		}
 		m := make(resourceConfigs, len(res.Configs))
 		for _, c := range res.Configs {
@@ -100,8 +119,11 @@ func describeConfigs(a *client.Admin, kind kmsg.ConfigResourceType, names []stri
 		}
 		out[res.ResourceName] = m
 	}
-	return out, nil
+	return out, refused, nil
 }
+
+// configsPerRequest keeps an answer with all keys of topics at a few megabytes.
+const configsPerRequest = 1000
 
 // maxConfigValue is the length in bytes of the longest string that fits in a Kafka metadata record.
 const maxConfigValue = 1<<15 - 1

@@ -31,13 +31,14 @@ type configsTool struct {
 	admin *client.Admin
 
 	server, controller, commandConfig     *tool.Option
-	alter, describe, all                  *tool.Option
+	alter, describe, all, json            *tool.Option
 	entityType, entityName, entityDefault *tool.Option
 	add, addFile, del                     *tool.Option
 	named                                 []entityOption // --topic, --broker …
 	defaults                              []entityOption // --user-defaults …
 	// types and names are the selected entities, in Kafka's order. The default entity's name is "".
 	types, names []string
+	report       configsReport
 }
 
 type entityOption struct {
@@ -75,6 +76,7 @@ func (t *configsTool) options() {
 	t.alter = t.Flag("alter", "Change the entity's configuration.").Is(tool.Changes)
 	t.describe = t.Flag("describe", "Show the entity's configuration.").Is(tool.Lists)
 	t.all = t.Flag("all", "Show all configs, including static values and defaults.")
+	t.json = t.JSONFlag("With --describe: print one JSON object.")
 	t.entityType = t.Value("entity-type", "String", "topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups.").Is(tool.EntityType)
 	t.entityName = t.Value("entity-name", "String", "Name of the topic, client id, user, broker id, ip, client metrics resource or group.").Is(tool.Entity)
 	t.entityDefault = t.Flag("entity-default", "The default entity of clients, users, brokers or ips.")
@@ -149,6 +151,9 @@ func (t *configsTool) check() error {
 		return t.Usage("Command must include exactly one action: --describe, --alter")
 	}
 	if err := t.Exclude(t.describe, t.alter, t.add, t.del, t.addFile); err != nil {
+		return err
+	}
+	if err := t.Exclude(t.json, t.alter); err != nil {
 		return err
 	}
 	if err := t.entities(); err != nil {

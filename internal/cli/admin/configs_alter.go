@@ -144,10 +144,11 @@ func (t *configsTool) alterResource(kind, name string, add []client.Property, de
 }
 
 func (t *configsTool) alterLoggers(name string, add []client.Property, del []string) error {
-	all, err := t.resource(entityBrokerLoggers, name)
+	got, err := describeConfigs(t.admin, kmsg.ConfigResourceTypeBrokerLogger, []string{name}, true, t.resourceNode(entityBrokerLoggers, name))
 	if err != nil {
-		return err
+		return client.ExecutionError(err)
 	}
+	all := got[name]
 	var invalid []string
 	for _, d := range del {
 		if _, ok := all[d]; !ok {

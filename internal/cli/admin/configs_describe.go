@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +16,7 @@ import (
 )
 
 func (t *configsTool) describeConfig() error {
+	t.Env.Result(&t.report, nil)
 	switch t.types[0] {
 	case entityUsers, entityClients:
 		if err := t.describeQuotas(); err != nil {
@@ -49,48 +51,64 @@ func (t *configsTool) describeResource(kind string) error {
 			return err
 		}
 	}
-	for _, name := range entities {
-		if name == "" {
-			t.Env.Printf("Default configs for %s in the cluster are:\n", kind)
-		} else {
-			what := "Dynamic"
-			if all {
-				what = "All"
-			}
-			t.Env.Printf("%s configs for %s %s are:\n", what, strings.TrimSuffix(kind, "s"), name)
-		}
-		entries, err := t.resource(kind, name)
-		if err != nil {
+	size := configsPerRequest
+	if kind == entityBrokers || kind == entityBrokerLoggers {
+		size = 1 // each node answers for itself
+	}
+	for names := range slices.Chunk(entities, size) {
+		if err := t.describeEntities(kind, names); err != nil {
 			return err
-		}
-		for _, n := range slices.Sorted(maps.Keys(entries)) {
-			t.Env.Println(entries[n].line())
 		}
 	}
 	return nil
 }
 
-// resource returns the configuration values to display for one resource: all of them with --all,
-// otherwise only those set on the resource itself.
-func (t *configsTool) resource(kind, name string) (resourceConfigs, error) {
-	got, err := describeConfigs(t.admin, resourceTypes[kind], []string{name}, true, t.resourceNode(kind, name))
-	if err != nil {
-		return nil, client.ExecutionError(err)
+func (t *configsTool) describeEntities(kind string, names []string) error {
+	got, refused, failed := describeEachConfig(t.admin, resourceTypes[kind], names, true, t.resourceNode(kind, names[0]))
+	for _, name := range names {
+		err := cmp.Or(failed, refused[name])
+		if err != nil && failed == nil && t.Env.Native && len(names) > 1 { // Kafka's tool ends here
+			t.Env.FailLine("The configs for %s %s are unknown: %v", strings.TrimSuffix(kind, "s"), name, err)
+			continue
+		}
+		entries := t.shown(kind, name, got[name])
+		if !t.Env.WantsJSON() {
+			t.printEntity(kind, name, entries)
+		}
+		if err != nil {
+			return client.ExecutionError(err)
+		} else if t.Env.WantsJSON() {
+			t.report.addEntity(kind, name, entries)
+		}
 	}
+	return nil
+}
+
+func (t *configsTool) printEntity(kind, name string, entries resourceConfigs) {
+	switch {
+	case name == "":
+		t.Env.Printf("Default configs for %s in the cluster are:\n", kind)
+	case t.Has(t.all):
+		t.Env.Printf("All configs for %s %s are:\n", strings.TrimSuffix(kind, "s"), name)
+	default:
+		t.Env.Printf("Dynamic configs for %s %s are:\n", strings.TrimSuffix(kind, "s"), name)
+	}
+	for _, n := range configNames(entries) {
+		t.Env.Println(entries[n].line())
+	}
+}
+
+// shown returns the values to display for one resource: all of them with --all, otherwise only
+// those set on the resource itself.
+func (t *configsTool) shown(kind, name string, all resourceConfigs) resourceConfigs {
 	only := map[string]configSource{entityTopics: 1, entityBrokers: 2, entityClientMetrics: 7, entityGroups: 8}[kind]
 	if kind == entityBrokers && name == "" {
 		only = 3
 	}
-	if t.Has(t.all) || only == 0 {
-		return got[name], nil
+	if !t.Has(t.all) && only != 0 {
+		maps.DeleteFunc(all, func(_ string, e configEntry) bool { return e.source != only })
 	}
-	out := make(resourceConfigs)
-	for n, e := range got[name] {
-		if e.source == only {
-			out[n] = e
-		}
-	}
-	return out, nil
+	return all
 }
 
 // exists reports whether the entity exists. The default entity for brokers always does.
@@ -202,19 +220,22 @@ func (t *configsTool) groups() ([]string, error) {
 	if err != nil {
 		return nil, client.ExecutionError(err)
 	}
-	var out []string
+	var ids []int32
 	for _, n := range nodes {
 		id, err := strconv.ParseInt(n, 10, 32)
 		if err != nil {
 			return nil, err
 		}
-		r, err := t.admin.Broker("listGroups", int32(id), t.admin.Timeout, kmsg.NewPtrListGroupsRequest())
-		if err != nil {
-			if client.IsException(err, client.UnsupportedVersionException) {
-				return nil, nil
-			}
-			return nil, client.ExecutionError(err)
-		}
+		ids = append(ids, int32(id))
+	}
+	responses, err := t.admin.Brokers("listGroups", ids, func(int32) kmsg.Request { return kmsg.NewPtrListGroupsRequest() }, nil)
+	if client.IsException(err, client.UnsupportedVersionException) {
+		return nil, nil
+	} else if err != nil {
+		return nil, client.ExecutionError(err)
+	}
+	var out []string
+	for _, r := range responses {
 		resp := r.(*kmsg.ListGroupsResponse)
 		if err := client.CodeError(resp.ErrorCode, nil); err != nil {
 			return nil, client.ExecutionError(err)
@@ -263,6 +284,10 @@ func (t *configsTool) describeQuotas() error {
 		return err
 	}
 	for _, e := range entries {
+		if t.Env.WantsJSON() {
+			t.report.addQuota(e)
+			continue
+		}
 		var who []string
 		for _, kind := range []struct{ kind, shown string }{{"user", "user-principal"}, {"client-id", "client-id"}, {"ip", "ip"}} {
 			for _, c := range e.Entity {
@@ -326,9 +351,12 @@ func (t *configsTool) describeScram() error {
 					mechanism = n
 				}
 			}
+			t.report.Credentials = append(t.report.Credentials, credentialReport{u.User, mechanism, c.Iterations})
 			list = append(list, fmt.Sprintf("%s=iterations=%d", mechanism, c.Iterations))
 		}
-		t.Env.Printf("SCRAM credential configs for user-principal '%s' are %s\n", u.User, strings.Join(list, ", "))
+		if !t.Env.WantsJSON() {
+			t.Env.Printf("SCRAM credential configs for user-principal '%s' are %s\n", u.User, strings.Join(list, ", "))
+		}
 	}
 	return nil
 }

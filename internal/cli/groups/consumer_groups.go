@@ -33,13 +33,14 @@ type consumerGroups struct {
 	toOffset, fromFile, toDatetime, byDuration          *tool.Option
 	toEarliest, toLatest, toCurrent, shiftBy            *tool.Option
 	members, verbose, offsets, state, kind              *tool.Option
+	json                                                *tool.Option
 	scenarios, needsDescribe                            []*tool.Option
 }
 
 // RunConsumerGroups implements kafka-consumer-groups.
 func RunConsumerGroups(e *tool.Env) int {
 	g := &consumerGroups{CommandLine: tool.NewCommandLine(e)}
-	return tool.Run(g.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
+	return tool.Run(g.run, func(err error) { e.FailLine("Exception in thread \"main\" %s", client.JavaLine(err)) })
 }
 
 func (g *consumerGroups) options() {
@@ -53,6 +54,7 @@ func (g *consumerGroups) options() {
 	g.allGroups = g.Flag("all-groups", "Apply to all consumer groups.")
 	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.").Is(tool.Reads)
 	g.kind = g.Optional("type", "String", "With --list: show the types, or only groups of the given types: classic,consumer.")
+	g.json = g.JSONFlag("With --list, --describe or --reset-offsets: print one JSON object.")
 	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.").Is(tool.Elsewhere)
 }
 
@@ -154,6 +156,9 @@ func (g *consumerGroups) check() error {
 		}
 	}
 	if err := g.checkAction(); err != nil {
+		return err
+	}
+	if err := g.Exclude(g.json, g.remove, g.deleteOffsets, g.regex, g.export); err != nil {
 		return err
 	}
 	if err := g.Exclude(g.group, g.allGroups); err != nil {
@@ -360,15 +365,24 @@ func (g *consumerGroups) listGroups() error {
 		}
 		return client.RuntimeError(client.ExecutionError(err))
 	}
+	var listed []listedGroup
+	for _, x := range all {
+		listed = append(listed, listedGroup{x.Group, title(x.GroupType), title(x.GroupState)})
+	}
+	g.Env.Result(groupsReport[listedGroup]{listed}, func() { g.printList(listed) })
+	return nil
+}
+
+func (g *consumerGroups) printList(all []listedGroup) {
 	if !g.Has(g.kind) && !g.Has(g.state) {
 		for _, x := range all {
-			g.Env.Println(x.Group)
+			g.Env.Println(x.Name)
 		}
-		return nil
+		return
 	}
 	width := 15
 	for _, x := range all {
-		width = max(width, tool.Columns(x.Group))
+		width = max(width, tool.Columns(x.Name))
 	}
 	row := func(group, kind, state string) {
 		g.Env.Printf("%-*s", width+10, group)
@@ -382,9 +396,8 @@ func (g *consumerGroups) listGroups() error {
 	}
 	row("GROUP", "TYPE", "STATE")
 	for _, x := range all {
-		row(x.Group, title(x.GroupType), title(x.GroupState))
+		row(x.Name, x.Type, x.State)
 	}
-	return nil
 }
 
 // title capitalizes the name of a state or a type. It returns Unknown for "" because some brokers

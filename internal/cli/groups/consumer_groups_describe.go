@@ -15,42 +15,68 @@ import (
 const missing = "-" // what Kafka's tools print for a missing value
 
 func (g *consumerGroups) describeGroups() error {
-	ids, err := g.chosen()
+	answers, err := g.descriptions()
 	if err != nil {
 		return err
 	}
-	slices.Sort(ids)
-	g.groups = slices.Compact(ids)
-	answers := g.admin.DescribeConsumerGroups(g.groups...)
-	for _, id := range g.groups {
-		if err := answers[id].Err; err != nil {
-			return client.ExecutionError(err)
-		}
-	}
-	if g.CountGiven(g.members, g.state) == 0 {
+	withOffsets := g.CountGiven(g.members, g.state) == 0
+	if withOffsets {
 		g.expectCommitted()
-		for _, answer := range answers {
-			for _, m := range answer.Value.Members {
+		for _, id := range g.groups {
+			for _, m := range answers[id].Value.Members {
 				g.expect(slices.Values(m.Assigned))
 			}
 		}
 	}
+	report := new(groupsReport[describedGroup])
+	g.Env.Result(report, nil)
 	for _, id := range g.groups {
-		d := answers[id].Value
-		var err error
+		d, at := answers[id].Value, answers[id].Node
+		var rows []offsetRow
+		if withOffsets {
+			rows, err = g.offsetRows(d)
+		}
 		switch {
+		case err != nil && g.goesOn(id, err):
+		case err != nil:
+			return err
+		case g.Env.WantsJSON() && d.State != "Dead":
+			report.Groups = append(report.Groups, reportGroup(d, at, rows))
 		case g.Has(g.members):
 			g.printMembers(d)
 		case g.Has(g.state):
-			g.printState(d, answers[id].Node)
+			g.printState(d, at)
 		default:
-			err = g.printOffsets(d)
-		}
-		if err != nil {
-			return err
+			g.printOffsets(d, rows)
 		}
 	}
 	return nil
+}
+
+// descriptions describes the chosen groups, and sets groups to those with a description.
+func (g *consumerGroups) descriptions() (map[string]client.Answer[*client.GroupDescription], error) {
+	ids, err := g.chosen()
+	if err != nil {
+		return nil, err
+	}
+	g.groups = slices.Compact(slices.Sorted(slices.Values(ids)))
+	answers := g.admin.DescribeConsumerGroups(g.groups...)
+	for _, id := range g.groups {
+		if err := answers[id].Err; err != nil && !g.goesOn(id, err) {
+			return nil, client.ExecutionError(err)
+		}
+	}
+	g.groups = slices.DeleteFunc(g.groups, func(id string) bool { return answers[id].Err != nil })
+	return answers, nil
+}
+
+// goesOn reports the error of one group among several. Kafka's tool ends at the first instead.
+func (g *consumerGroups) goesOn(id string, err error) bool {
+	several := g.Env.Native && (g.Has(g.allGroups) || len(g.All(g.group)) > 1)
+	if several {
+		g.fail("Describing group '" + id + "' failed due to " + client.JavaLine(err))
+	}
+	return several
 }
 
 // describable reports whether there is anything to show, after printing a notice if the group's
@@ -68,51 +94,68 @@ func (g *consumerGroups) describable(d *client.GroupDescription, rows int) bool 
 	return rows > 0
 }
 
-// offsetRow is one line in the description of a group's offsets.
-type offsetRow struct {
-	kafka.TopicPartition
-	committed            *client.CommittedOffset
-	end                  *int64
-	consumer, host, name string
-}
-
-func (g *consumerGroups) printOffsets(d *client.GroupDescription) error {
+// offsetRows returns the assigned partitions, and then the others that have an offset.
+func (g *consumerGroups) offsetRows(d *client.GroupDescription) ([]offsetRow, error) {
 	committed, err := g.current(d.ID)
 	if err != nil {
-		return client.RuntimeError(client.ExecutionError(err))
+		return nil, client.RuntimeError(client.ExecutionError(err))
 	}
-	assigned := map[kafka.TopicPartition]bool{}
-	var rows []offsetRow
+	assigned, rows := map[kafka.TopicPartition]bool{}, []offsetRow{}
 	members := slices.Clone(d.Members)
 	slices.SortStableFunc(members, func(a, b client.GroupMember) int { return len(b.Assigned) - len(a.Assigned) })
 	for _, m := range members {
-		for _, k := range m.Assigned {
-			assigned[k] = true
-		}
 		client.SortPartitions(m.Assigned)
 		for _, k := range m.Assigned {
-			rows = append(rows, offsetRow{TopicPartition: k, consumer: m.ID, host: m.Host, name: m.ClientID})
+			assigned[k], rows = true, append(rows, offsetRow{partitionReport: partitionReport(k), Member: m.ID, Host: m.Host, ClientID: m.ClientID})
 		}
 	}
-	var rest []kafka.TopicPartition
-	for k := range committed {
+	for _, k := range client.SortedPartitions(committed) {
 		if !assigned[k] {
-			rest = append(rest, k)
+			rows = append(rows, offsetRow{partitionReport: partitionReport(k)})
 		}
 	}
-	client.SortPartitions(rest)
-	for _, k := range rest {
-		rows = append(rows, offsetRow{TopicPartition: k, consumer: missing, host: missing, name: missing})
+	return rows, g.addOffsets(rows, committed)
+}
+
+// addOffsets fills in the committed offsets and log end offsets. A partition has no log end offset
+// if it has no leader or its topic was deleted. For a group with a deleted topic, Kafka's tool
+// prints nothing at all.
+func (g *consumerGroups) addOffsets(rows []offsetRow, committed client.Committed) error {
+	var ask []kafka.TopicPartition
+	for _, r := range rows {
+		key := kafka.TopicPartition(r.partitionReport)
+		leader, _, err := g.leader(key)
+		if err != nil && client.JavaCode(err) != kerr.UnknownTopicOrPartition.Code {
+			return client.RuntimeError(client.ExecutionError(err))
+		} else if leader >= 0 {
+			ask = append(ask, key)
+		}
 	}
-	if err := g.addEnds(rows, committed); err != nil {
-		return err
+	ends, err := g.offsetsAt(ask, -1)
+	for i := range rows {
+		r, key := &rows[i], kafka.TopicPartition(rows[i].partitionReport)
+		r.Offset, r.LeaderEpoch, r.End = -1, -1, -1
+		c, hasOffset := committed[key]
+		if hasOffset {
+			r.Offset, r.LeaderEpoch = c.Offset, c.Epoch
+		}
+		if end, ok := ends[key]; ok {
+			r.End = end
+			if hasOffset {
+				r.Lag = new(end - c.Offset)
+			}
+		}
 	}
+	return err
+}
+
+func (g *consumerGroups) printOffsets(d *client.GroupDescription, rows []offsetRow) {
 	if !g.describable(d, len(rows)) {
-		return nil
+		return
 	}
 	group, topic, consumer, host := max(15, tool.Columns(d.ID)), 15, 15, 15
 	for _, r := range rows {
-		topic, consumer, host = max(topic, tool.Columns(r.Topic)), max(consumer, tool.Columns(r.consumer)), max(host, tool.Columns(r.host))
+		topic, consumer, host = max(topic, tool.Columns(r.Topic)), max(consumer, tool.Columns(r.Member)), max(host, tool.Columns(r.Host))
 	}
 	line := func(groupID, topicName, partition, epoch, offset, end, lag, consumerID, hostName, client string) {
 		g.Env.Printf("\n%-*s %-*s %-10s ", group, groupID, topic, topicName, partition)
@@ -121,54 +164,24 @@ func (g *consumerGroups) printOffsets(d *client.GroupDescription) error {
 		}
 		g.Env.Printf("%-15s %-15s %-15s %-*s %-*s %s", offset, end, lag, consumer, consumerID, host, hostName, client)
 	}
+	known := func(n int64) string {
+		if n < 0 {
+			return missing
+		}
+		return strconv.FormatInt(n, 10)
+	}
 	line("GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, r := range rows {
-		epoch, offset, end, lag := missing, missing, missing, missing
-		if r.end != nil {
-			end = strconv.FormatInt(*r.end, 10)
+		lag := missing
+		if r.Lag != nil {
+			lag = strconv.FormatInt(*r.Lag, 10)
 		}
-		if c := r.committed; c != nil {
-			offset = strconv.FormatInt(c.Offset, 10)
-			if c.Epoch >= 0 {
-				epoch = strconv.Itoa(int(c.Epoch))
-			}
-			if r.end != nil {
-				lag = strconv.FormatInt(*r.end-c.Offset, 10)
-			}
+		if r.Member == "" {
+			r.Member, r.Host, r.ClientID = missing, missing, missing
 		}
-		line(d.ID, r.Topic, strconv.Itoa(int(r.Partition)), epoch, offset, end, lag, r.consumer, r.host, r.name)
+		line(d.ID, r.Topic, strconv.Itoa(int(r.Partition)), known(int64(r.LeaderEpoch)), known(r.Offset), known(r.End), lag, r.Member, r.Host, r.ClientID)
 	}
 	g.Env.Println("")
-	return nil
-}
-
-// addEnds fills in the committed offsets and log end offsets. A partition has no log end offset if
-// it has no leader or its topic was deleted. For a group with a deleted topic, Kafka's tool prints
-// nothing at all.
-func (g *consumerGroups) addEnds(rows []offsetRow, committed map[kafka.TopicPartition]client.CommittedOffset) error {
-	var ask []kafka.TopicPartition
-	for _, r := range rows {
-		leader, _, err := g.leader(r.TopicPartition)
-		if err != nil && client.JavaCode(err) != kerr.UnknownTopicOrPartition.Code {
-			return client.RuntimeError(client.ExecutionError(err))
-		} else if leader >= 0 {
-			ask = append(ask, r.TopicPartition)
-		}
-	}
-	ends := g.listOffsets(ask, -1)
-	for i := range rows {
-		r := &rows[i]
-		if c, ok := committed[r.TopicPartition]; ok {
-			r.committed = &c
-		}
-		if x, ok := ends[r.TopicPartition]; ok {
-			if x.Err != nil {
-				return client.RuntimeError(client.ExecutionError(x.Err))
-			}
-			r.end = &x.Offset
-		}
-	}
-	return nil
 }
 
 func (g *consumerGroups) printMembers(d *client.GroupDescription) {

@@ -169,7 +169,7 @@ func (g *consumerGroups) resetOffsets() (err error) {
 			return err
 		}
 	}
-	g.printPlans(plans)
+	g.Env.Result(reportReset(plans, g.Has(g.execute)), func() { g.printPlans(plans) })
 	return nil
 }
 
