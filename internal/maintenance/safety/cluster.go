@@ -20,6 +20,8 @@ type Cluster struct {
 	// StaticVoters is true at kraft.version 0, where voters can't be removed.
 	StaticVoters bool
 	Racks        kafka.RackRule
+	// HasTraffic is true if all live brokers have reported their partitions' traffic.
+	HasTraffic bool
 }
 
 // Broker is a registered broker.
@@ -58,6 +60,8 @@ type Partition struct {
 	MinISR           int   // the topic's min.insync.replicas, as its leader sees it
 	Size             int64 // of one replica in bytes; 0 if unknown
 	Skipped          int64 // the part of Size that a new replica leaves in remote storage
+	// In and Out are the bytes a second that producers have written and consumers have read lately.
+	In, Out int64
 	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
 	// ELR, each broker can have a default of its own.
 	NextMinISR int
