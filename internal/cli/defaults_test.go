@@ -355,7 +355,7 @@ func TestGroupOfDefaultFileIsIgnored(t *testing.T) {
 	file := tooltest.WriteIn(t, t.TempDir(), "shop", "group.id=shop\ngroup.protocol=consumer\nauto.offset.reset=earliest\n")
 	m := terminal{t: t, servers: v.Addr, file: file, input: "hello\n"}
 	m.succeeds("highwater console-producer --topic orders --sync", "", using("cluster "+eastID, v.Addr))
-	const consume, processed = "highwater console-consumer --topic orders --max-messages 1", "Processed a total of 1 messages\n"
+	const consume, processed = "highwater console-consumer --topic orders --max-messages 1 --timeout-ms 60000", "Processed a total of 1 messages\n"
 	m.succeeds(consume, "hello", processed) // with the file's other keys
 	m.succeeds(consume+" --partition 0 --offset 0", "hello", processed)
 	m.fails("highwater consumer-groups --describe --group shop", 1, "not found")

@@ -35,13 +35,35 @@ func runHelp(e *tool.Env) int {
 	inner := *e
 	inner.Name, inner.Own, inner.Args = t.program(), t.Own, t.helpArgs()
 	// Pass on only a known sub-command. Any other word might make the tool do its work.
-	if len(e.Args) > 1 && command(t.usage(), e.Args[1]) != nil {
+	u := t.usage()
+	ofCommand := len(e.Args) > 1 && command(u, e.Args[1]) != nil
+	if ofCommand {
 		inner.Args = []string{e.Args[1], "--help"}
 	}
 	inner.Defaults = nil
 	inner.Stderr = e.Stdout // help that was asked for is no error
 	inner.Run(t.Run)
+	if t.Own && !ofCommand {
+		listCommandOptions(e, u)
+	}
 	return 0
+}
+
+// listCommandOptions names the options that sub-commands have besides those of their tool.
+func listCommandOptions(e *tool.Env, u tool.Usage) {
+	title := "\nFurther options of the commands (highwater help " + u.Name + " COMMAND explains them):\n"
+	for _, c := range u.Commands {
+		var names []string
+		for _, o := range c.Options {
+			if !slices.ContainsFunc(u.Options, func(shared tool.UsageOption) bool { return slices.Equal(shared.Names, o.Names) }) {
+				names = append(names, o.Names...)
+			}
+		}
+		for row := range slices.Chunk(names, 5) {
+			e.Printf("%s  %-10s %s\n", title, c.Name, strings.Join(row, " "))
+			title, c.Name = "", ""
+		}
+	}
 }
 
 // asksForHelp takes -h only right after the tool or its command, and as the last word. In other

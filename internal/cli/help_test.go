@@ -37,6 +37,7 @@ func TestHelp(t *testing.T) {
 	}
 	f("help mirror switch", "--source-lost")
 	f("help storage format", "--ignore-formatted")
+	f("help tiered", "\n  diverged   --leave-groups --release --save\n")
 	f("help config check", "--strict")
 	f("help container family", "usage: highwater container") // and doesn't take the step
 	f("help help", "    mirror switch ")
