@@ -100,6 +100,7 @@ var packages = []row{
 	{"internal/metadata/radix", pure, ""},
 	{"internal/metadata/undelete", pure, "internal/metadata"},
 	{"internal/metadata/positions", pure, "internal/metadata"},
+	{"internal/metadata/undeleteplan", pure, "internal/metadata/undelete"},
 	{"internal/metadata/safeguard", pure, "internal/metadata/undelete"},
 	{"internal/insight/timeline", pure, "internal/metadata/undelete"},
 	{"internal/metadata/pair", pure, "internal/metadata"},
@@ -195,7 +196,7 @@ var packages = []row{
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/insight/isrchanges internal/tiered/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/tiered/storeconf internal/tiered/remote"},
+	{"internal/cli/maintain", live, "internal/metadata/undeleteplan internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/tiered/storeconf internal/tiered/remote"},
 	{"internal/cli/serve", live, "internal/tiered/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzipod internal/node/container internal/quorum/salvage internal/transport/blackhole internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
@@ -209,7 +210,7 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/metadata/undeleteplan internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/zookeeper/znode/znodetest"},

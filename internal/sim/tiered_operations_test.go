@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
+	"github.com/highwater/highwater/internal/metadata/undeleteplan"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
@@ -175,14 +176,16 @@ func (m *tiering) undeleteAfter(meanwhile func()) {
 		}
 		var reports []undelete.Report
 		for _, n := range m.brokers {
-			if !n.serves() || n.powerless || !undelete.Has(n.broker.image, m.id.TopicID) {
+			if !n.serves() || n.powerless {
 				return false
 			}
 			reports = append(reports, n.broker.replicas.Kept(undelete.Query{Name: tieredTopic}))
 		}
-		for _, found := range undelete.Merge(reports).Topics {
-			sources, _ := found.Plan()
-			m.decide(undelete.Command{Deletion: found.Deletion(), Name: tieredTopic, Sources: sources}.Request())
+		survey := undeleteplan.NewSurvey(reports)
+		if found, err := survey.Topic(); err == nil && survey.Settled {
+			plan, err := undeleteplan.Restore(found, tieredTopic, kafka.TopicID{})
+			must(err)
+			m.decide(plan.Request())
 		}
 		return false
 	})

@@ -3,6 +3,7 @@ package sim
 func undeleteMutants(caughtBy mutantAdder) {
 	const (
 		plan     = "metadata/undelete/plan.go"
+		tool     = "metadata/undeleteplan/plan.go"
 		topic    = "metadata/undelete/topic.go"
 		txns     = "metadata/undelete/transactions.go"
 		control  = "cluster/controller/kept.go"
@@ -16,6 +17,8 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("whole-name", "a pattern matches a whole name", "metadata/undelete/protect.go", "re.FindString(topic) == topic", "re.MatchString(topic)")
 	f("off", "nothing is kept by default", control, "d.keep > 0 && ", "")
 	f("in-sync", "only a copy that was in sync is complete", plan, "slices.Contains(p.InSync, id) && ", "")
+	f("plan-doubt", "an incomplete copy needs --force", tool, "if !s.Complete {", "if s.Missing {")
+	f("plan-guess", "the plan doesn't guess among topics of one name", tool, "return nil, ErrAmbiguous", "return &s.Topics[len(s.Topics)-1], nil")
 	f("crashed", "a copy that was kept after a crash may lack its end", replicas, "s.keep(d, l, clean)", "s.keep(d, l, clean || true)")
 	f("complete-first", "a complete copy beats a longer one", plan, " || s.Complete != o.Complete", "")
 	f("lost-files", "a copy that has lost files is not used", logs, "size != about.Bytes", "size < 0")

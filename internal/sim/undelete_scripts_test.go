@@ -59,6 +59,7 @@ func (m *undeletion) restoreUnseenCopy() {
 	m.endWithoutTopic()
 	command := m.plan(source)
 	command.Sources[0] = undelete.Source{Broker: source.id, LastEpoch: kafka.NoLeaderEpoch, Missing: true}
+	m.safe = false
 	m.restore(command)
 }
 

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
+	"github.com/highwater/highwater/internal/metadata/undeleteplan"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -42,6 +44,7 @@ type undeletion struct {
 	committed map[string]bool // by record
 
 	earlier *undelete.Command // the last restoration
+	safe    bool              // its plan needed no --force
 	// The rest is about the last deletion.
 	before    metadata.Partition
 	starts    map[kafka.BrokerID]kafka.Offset // of the logs
@@ -308,7 +311,7 @@ func (m *undeletion) someBrokers() []*raftNode {
 	return slices.DeleteFunc(slices.Clone(m.brokers), func(n *raftNode) bool { return n != sure && m.oneIn(3) })
 }
 
-// plan asks brokers for their copies, like highwater undelete.
+// plan gives the copies of some brokers to the plan of highwater undelete.
 func (m *undeletion) plan(asked ...*raftNode) undelete.Command {
 	var reports []undelete.Report
 	promised := false
@@ -317,18 +320,28 @@ func (m *undeletion) plan(asked ...*raftNode) undelete.Command {
 		reports = append(reports, n.broker.replicas.Kept(undelete.Query{Name: m.name}))
 		promised = promised || slices.Contains(m.unharmed, n.id)
 	}
-	all := undelete.Merge(reports).Topics
-	i := slices.IndexFunc(all, func(f undelete.Found) bool { return f.ID == m.id })
-	require(i >= 0, "the topic is not kept")
-	sources, _ := all[i].Plan()
-	s := sources[0]
-	m.Log("the plan is %+v, from %+v", s, all[i].Copies)
-	require(s.Complete || !promised, "brokers %v have whole copies, but the plan is %+v", m.unharmed, s)
-	for _, c := range all[i].Copies {
+	survey := undeleteplan.NewSurvey(reports)
+	found, err := survey.Topic()
+	if errors.Is(err, undeleteplan.ErrAmbiguous) {
+		survey.Narrow(m.id.String())
+		found, err = survey.Topic()
+	}
+	require(err == nil && found.ID == m.id, "the plan is about %+v: %v", found, err)
+	if other := m.image().Topic(m.name); other != nil {
+		_, err := undeleteplan.Restore(found, m.name, other.ID)
+		require(errors.Is(err, undeleteplan.ErrNameTaken), "the plan gives the name twice")
+	}
+	plan, err := undeleteplan.Restore(found, m.name, kafka.TopicID{}) // as if the name was taken later
+	must(err)
+	s := plan.Sources[0]
+	m.safe = plan.Safe()
+	m.Log("the plan is %+v, from %+v", s, found.Copies)
+	require(m.safe || !promised, "brokers %v have whole copies, but the plan is %+v", m.unharmed, s)
+	for _, c := range found.Copies {
 		better := cmp.Or(cmp.Compare(c.LastEpoch, s.LastEpoch), cmp.Compare(c.End, s.End)) > 0
 		require(s.Complete || !better, "%+v is better than %+v", c, s)
 	}
-	return undelete.Command{Deletion: all[i].Deletion(), Name: m.name, Sources: sources}
+	return plan.Command
 }
 
 func (m *undeletion) restore(command undelete.Command) {
@@ -428,7 +441,7 @@ func (m *undeletion) checkRecords(s undelete.Source) {
 		require(e.fate != "open", "%v blocks readers", e)
 		require(e.fate != "commit" || m.committed[e.value], "%v was not committed", e)
 	}
-	if s.Complete {
+	if m.safe {
 		m.checkComplete(s.Broker, want)
 		m.c.Stats["complete restorations"]++
 	} else {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
+	"github.com/highwater/highwater/internal/metadata/undeleteplan"
 )
 
 const aboutUndelete = `Brings a deleted topic back, with its records, offsets, configs and the groups' commits.
@@ -37,7 +37,7 @@ func RunUndelete(e *tool.Env) int { return runMaintenance(e, undeleteCommand) }
 
 type undeleter struct {
 	*maintenance
-	undelete.Report
+	undeleteplan.Survey
 	silent []string // why brokers have not reported
 }
 
@@ -75,23 +75,26 @@ func undeleteCommand(m *maintenance) error {
 	if err := u.read(topic); err != nil {
 		return err
 	}
-	u.Topics = slices.DeleteFunc(u.Topics, func(f undelete.Found) bool { return m.Has(idOption) && f.ID.String() != id })
+	if m.Has(idOption) {
+		u.Narrow(id)
+	}
+	f, err := u.Topic()
 	switch {
 	case m.Has(list):
 		u.list()
 		return nil
-	case len(u.Topics) == 0:
+	case errors.Is(err, undeleteplan.ErrNotKept):
 		u.Env.Printf("No such topic is kept: %s. --list shows those that are.\n", topic)
 		u.printRetention()
 		return tool.Exit(1)
-	case len(u.Topics) > 1:
+	case err != nil:
 		u.list()
 		u.Env.Println("Several topics had this name. Choose one with --topic-id.")
 		return tool.Exit(1)
 	case m.Has(purge):
-		return u.purge(&u.Topics[0])
+		return u.purge(f)
 	}
-	return u.restore(&u.Topics[0], cmp.Or(as, topic))
+	return u.restore(f, cmp.Or(as, topic))
 }
 
 // read asks all brokers for the kept topics of a name, or for all.
@@ -115,9 +118,8 @@ func (u *undeleter) read(name string) error {
 				reports = append(reports, r)
 			}
 		}
-		u.Report = undelete.Merge(reports)
-		settled = settled && !slices.ContainsFunc(u.Topics, func(f undelete.Found) bool { return len(f.Answered) < len(reports) })
-		done := settled || waited > keptPatience
+		u.Survey = undeleteplan.NewSurvey(reports)
+		done := (settled && u.Settled) || waited > keptPatience
 		if done && reports == nil {
 			return false, fmt.Errorf("no broker reports its kept topics; %s", u.someOf(u.silent))
 		}
@@ -194,7 +196,7 @@ func (u *undeleter) purge(f *undelete.Found) error {
 	if u.silent != nil {
 		u.Env.Println("They erase them when they return. One that has missed the deletion too renames them to -stray; remove those yourself.")
 	}
-	if err := u.send(undelete.Command{Deletion: f.Deletion(), Purge: true}); err != nil {
+	if err := u.send(undeleteplan.Purge(f)); err != nil {
 		return err
 	}
 	u.Env.Printf("Purged %s.\n", f.Name)

@@ -13,26 +13,32 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/undelete"
+	"github.com/highwater/highwater/internal/metadata/undeleteplan"
 )
 
 func (u *undeleter) restore(f *undelete.Found, name string) error {
-	if _, t, err := u.describe(name); err != nil {
+	_, holder, err := u.describe(name)
+	if err != nil {
 		return err
-	} else if t.ErrorCode == 0 && t.TopicID != f.ID {
+	}
+	if holder.ErrorCode != 0 {
+		holder.TopicID = kafka.TopicID{}
+	}
+	plan, err := undeleteplan.Restore(f, name, holder.TopicID)
+	if err != nil {
 		u.Env.Printf("Another topic has the name %s now. Restore this one with --as NAME, or delete the other first.\n", name)
 		return tool.Exit(1)
 	}
-	sources, _ := f.Plan()
-	verdict := safety.Verdict{Safe: true}
 	var lines, configs []string
-	for i, s := range sources {
+	for i, s := range plan.Sources {
 		lines = append(lines, fmt.Sprintf("partition %d: from broker %d, start offset %d, end offset %d", i, s.Broker, s.Start, s.End))
 		if s.Missing {
 			lines[i] = fmt.Sprintf("partition %d: empty", i)
 		}
-		if !s.Complete {
-			verdict.Safe, verdict.Reasons = false, append(verdict.Reasons, safety.Reason{Text: whyIncomplete(f, i, s)})
-		}
+	}
+	verdict := safety.Verdict{Safe: plan.Safe()}
+	for _, d := range plan.Doubts {
+		verdict.Reasons = append(verdict.Reasons, safety.Reason{Text: whyIncomplete(d, plan.Sources[d.Partition].Broker)})
 	}
 	for _, e := range f.Configs {
 		configs = append(configs, e.Name+"="+e.Value)
@@ -50,11 +56,10 @@ func (u *undeleter) restore(f *undelete.Found, name string) error {
 	if f.Cut > 0 {
 		u.Env.Printf("A promotion has aborted the transactions that were committed after %s. They are aborted in this topic too, and saved to files.\n", moment(f.Cut))
 	}
-	mayLackUploads := f.Tiered() && !verdict.Safe
-	if mayLackUploads {
+	if plan.MayLackUploads {
 		u.Env.Println("A partition that lacks uploaded records takes no writes, until highwater tiered resume has brought them back from remote storage.")
 	}
-	if !verdict.Safe && !f.Tiered() {
+	if plan.MayReuseOffsets {
 		u.Env.Println("A group whose commit is beyond such an end offset would skip new records. Reset it before the producers start.")
 	}
 	u.printReaders(name)
@@ -62,35 +67,34 @@ func (u *undeleter) restore(f *undelete.Found, name string) error {
 	if err := u.permit("restore "+f.Name, verdict); err != nil {
 		return err
 	}
-	if err := u.send(undelete.Command{Deletion: f.Deletion(), Name: name, Sources: sources}); err != nil {
+	if err := u.send(plan.Command); err != nil {
 		return err
 	}
 	u.resume = "The topic exists again. highwater doctor shows its state."
-	if err := u.awaitLeaders(name, len(sources)); err != nil {
+	if err := u.awaitLeaders(name, len(plan.Sources)); err != nil {
 		return err
 	}
 	u.Env.Printf("Restored %s.\n", name)
-	if mayLackUploads {
+	if plan.MayLackUploads {
 		u.Env.Printf("Next, run highwater tiered resume --bootstrap-server … --config FILE --topic %s\n", name)
 	}
 	return nil
 }
 
-func whyIncomplete(f *undelete.Found, partition int, s undelete.Source) string {
-	p := f.Partitions[partition]
-	text, better := fmt.Sprintf("partition %d may be incomplete: ", partition), p.InSync
-	switch {
-	case s.Missing && f.Tiered():
-		text, better = fmt.Sprintf("partition %d has no copy on a disk, and keeps only its uploaded records", partition), p.Replicas
-	case s.Missing:
-		text, better = fmt.Sprintf("partition %d has no copy, and would begin again at offset 0", partition), p.Replicas
-	case slices.Contains(p.InSync, s.Broker):
-		text += fmt.Sprintf("the copy on broker %d is damaged or outdated, or that broker crashed at the deletion", s.Broker)
-	default:
-		text += fmt.Sprintf("broker %d was not in sync", s.Broker)
+func whyIncomplete(d undeleteplan.Doubt, source kafka.BrokerID) string {
+	text := fmt.Sprintf("partition %d ", d.Partition)
+	switch d.Cause {
+	case undeleteplan.OnlyUploads:
+		text += "has no copy on a disk, and keeps only its uploaded records"
+	case undeleteplan.NoCopy:
+		text += "has no copy, and would begin again at offset 0"
+	case undeleteplan.Damaged:
+		text += fmt.Sprintf("may be incomplete: the copy on broker %d is damaged or outdated, or that broker crashed at the deletion", source)
+	case undeleteplan.OutOfSync:
+		text += fmt.Sprintf("may be incomplete: broker %d was not in sync", source)
 	}
-	if away := slices.DeleteFunc(slices.Clone(better), func(id kafka.BrokerID) bool { return slices.Contains(f.Answered, id) }); len(away) > 0 {
-		text += fmt.Sprintf("; start %s, whose records would be lost", namedNodes("broker", away))
+	if len(d.Away) > 0 {
+		text += fmt.Sprintf("; start %s, whose records would be lost", namedNodes("broker", d.Away))
 	}
 	return text
 }
