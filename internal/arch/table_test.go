@@ -116,6 +116,7 @@ var packages = []row{
 	{"internal/zookeeper/zktree", pure, "internal/metadata internal/zookeeper/znode"},
 	{"internal/zookeeper/zkbroker", pure, "internal/metadata"},
 	{"internal/zookeeper/migration", pure, "internal/zookeeper/zktree internal/zookeeper/zkbroker"},
+	{"internal/zookeeper/rollback", pure, "internal/zookeeper/migration"},
 	{"internal/cluster/replace", pure, "internal/metadata/safeguard internal/cluster/unclean internal/cluster/balance"},
 	{"internal/cluster/controller", pure, "internal/metadata/positions internal/insight/timeline internal/cluster/hints internal/standby internal/metadata/undelete internal/cluster/replace internal/metadata/safeguard internal/zookeeper/znode internal/security/auth internal/security/sasl internal/cluster/unclean internal/cluster/liveness"},
 	{"internal/security/auth", pure, "internal/metadata internal/metadata/radix"},
@@ -200,7 +201,7 @@ var packages = []row{
 	{"internal/cli/serve", live, "internal/tiered/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzipod internal/node/container internal/quorum/salvage internal/transport/blackhole internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
-	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/zookeeper/migration internal/zookeeper/zkclient"},
+	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/zookeeper/rollback internal/zookeeper/zkclient"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
 	{"internal/cli/bundle", live, "internal/log/logfile internal/cli/tool"},
 	{"internal/cli/backups", live, "internal/backup/restore internal/backup/replay internal/cli/tool internal/backup/backuploop internal/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},
@@ -213,7 +214,7 @@ var packages = []row{
 	{"internal/sim", tool, "internal/metadata/undeleteplan internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
-	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/zookeeper/znode/znodetest"},
+	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/zookeeper/rollback internal/zookeeper/znode/znodetest"},
 
 	{"internal/testkit/alerttest", tool, "internal/testkit/tree"},
 	{"internal/testkit/clocktest", tool, ""},

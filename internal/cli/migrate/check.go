@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 	"github.com/highwater/highwater/internal/zookeeper/zkclient"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
@@ -226,9 +227,9 @@ func (k *checker) checkDirectory(control zktree.Control) error {
 		if image, err = bootstrapImage(dir); err != nil {
 			return err
 		}
-	case image.ZkMigration() != metadata.PreMigration && len(absentBrokers(image, control)) > 0:
+	case image.ZkMigration() != metadata.PreMigration && len(rollback.AbsentBrokers(image, control)) > 0:
 		return fmt.Errorf("the metadata log in %s has %s in KRaft mode, without a session in ZooKeeper. It may be the only copy of the cluster's present metadata, "+
-			"so keep it. If the cluster has gone back to ZooKeeper, start these brokers, and check again", dir, named(absentBrokers(image, control)))
+			"so keep it. If the cluster has gone back to ZooKeeper, start these brokers, and check again", dir, named(rollback.AbsentBrokers(image, control)))
 	case image.ZkMigration() == metadata.NoMigration:
 		return fmt.Errorf("the metadata log in %s was begun without %s; empty the directories of all controllers", dir, migrationKey)
 	case image.ZkMigration() != metadata.PreMigration:
@@ -241,17 +242,6 @@ func (k *checker) checkDirectory(control zktree.Control) error {
 			dir, v, k.version, k.version)
 	}
 	return nil
-}
-
-// absentBrokers returns the brokers that a log has in KRaft mode, and that don't run in ZooKeeper
-// mode now.
-func absentBrokers(image *metadata.Image, control zktree.Control) (ids []kafka.BrokerID) {
-	for b := range image.Brokers() {
-		if !b.MigratingZk && !control.Runs(b.ID) {
-			ids = append(ids, b.ID)
-		}
-	}
-	return ids
 }
 
 // bootstrapImage returns what kafka-storage has written to a directory. It may be empty.

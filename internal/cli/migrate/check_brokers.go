@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
@@ -208,4 +209,4 @@ func (k *checker) examineHiddenSettings(e *examined) {
 
 const everyoneKey = "allow.everyone.if.no.acl.found"
 
-const aclAuthorizer = "kafka.security.authorizer.AclAuthorizer"
+const aclAuthorizer = rollback.ACLAuthorizer

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
@@ -24,7 +25,7 @@ const about = `Leads a running cluster from ZooKeeper to KRaft, and back. FILE i
 highwater migrate COMMAND --help shows the options.`
 
 // migrationKey turns the migration on, for controllers and for brokers.
-const migrationKey = "zookeeper.metadata.migration.enable"
+const migrationKey = rollback.MigrationKey
 
 // command is what the four commands share.
 type command struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 )
 
 const (
@@ -45,7 +46,7 @@ func (c *cluster) refuses(command string, parts ...string) {
 func (c *cluster) goesBack(command string, parts ...string) string {
 	c.t.Helper()
 	out := c.run(command, 0, parts...)
-	if control := c.control(); !released(control) || !control.Controller.Exists {
+	if control := c.control(); !rollback.Released(control) || !control.Controller.Exists {
 		c.t.Errorf("after %s: %+v", command, control)
 	}
 	return out

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 )
 
 const aboutStatus = `Shows how far the migration is, what it waits for, and what to do next.
@@ -167,14 +168,7 @@ func (c *command) printStatus(s migration.Status) error {
 	if s.Lag > 0 {
 		c.say("ZooKeeper is %s behind.", tool.Many(int(s.Lag), "record"))
 	}
-	c.sayList("Waiting for:", texts(s.Waiting))
+	c.sayList("Waiting for:", rollback.Texts(s.Waiting))
 	c.say("Next: %s", s.Next)
 	return c.emit(s)
-}
-
-func texts(waits []migration.Wait) (lines []string) {
-	for _, w := range waits {
-		lines = append(lines, w.Text)
-	}
-	return lines
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/vfs/osfs"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
@@ -78,7 +79,7 @@ func verify(c *command) error {
 		c.say("ZooKeeper and the metadata log hold the same metadata: %s.", summary(image))
 	} else {
 		c.sayList(tool.Many(len(result.Differences), "difference")+":", result.Differences)
-		result.Note = cmp.Or(result.Note, whyDifferent(image, control))
+		result.Note = cmp.Or(result.Note, rollback.WhyDifferent(image, control))
 	}
 	if result.Note != "" {
 		c.say("%s", result.Note)
@@ -133,23 +134,7 @@ func (c *command) differences(image *metadata.Image) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	lines := append([]string{}, zktree.NewMirror(contents, passwords).Differences(image)...)
-	for _, problem := range contents.Problems { // the log may have nothing to compare them with
-		lines = append(lines, problem.Error())
-	}
-	slices.Sort(lines)
-	return lines, nil
-}
-
-// whyDifferent returns the likely cause of differences, or "".
-func whyDifferent(image *metadata.Image, control zktree.Control) string {
-	switch at, m := image.Provenance().Offset, control.Migration; {
-	case !control.Controller.KRaft():
-		return "No KRaft controller has claimed the cluster, so the metadata log is not kept up to date."
-	case m.Offset > at:
-		return fmt.Sprintf("This log ends at offset %d, but controller %d has written ZooKeeper up to offset %d. Use that controller's log.", at, m.Controller, m.Offset)
-	}
-	return ""
+	return rollback.Differences(image, contents, passwords), nil
 }
 
 func summary(image *metadata.Image) string {

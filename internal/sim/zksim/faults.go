@@ -179,6 +179,7 @@ func (f *faults) afterClaim(t *term) {
 	if c.w.Rand("claims").IntN(4) == 0 && c.w.Fault("claim") && o.goBack() {
 		f.last = c.w.Now
 		t.q.kill(t.voter, c.downtime())
+		o.lastRead = control // the tool has found an active controller just before
 		o.enter("asks for the way back", o.requestRollback)
 		o.requestRollback()
 	}

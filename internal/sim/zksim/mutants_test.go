@@ -55,6 +55,10 @@ func TestMutants(t *testing.T) {
 		mutant.Edit{sender, `!repeatable(req, r.Broker)`, `false`})
 	add("RepeatResponse", "an ISR that can grow further comes with a new leader epoch",
 		mutant.Edit{seam, `len(r.ISR) < replicas`, `len(r.ISR) < 2`})
+	add("ReleaseBehindLog", "the claim of stopped controllers stays while ZooKeeper lacks changes",
+		mutant.Edit{"zookeeper/rollback/stopped.go", `len(lines) == 0`, `true`})
+	add("RestartTooEarly", "brokers restart only once they follow ZooKeeper's controller",
+		mutant.Edit{"zookeeper/rollback/brokers.go", `waiting != nil`, `false`})
 	// Few seeds meet these situations. All follow a deletion of /controller by hand.
 	all = append(all,
 		mutant.Mutant{Name: "KeepInheritedClaim", Rule: "a controller that stands down ends its predecessor's claim", Seed: 3922,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/zookeeper/migration"
+	"github.com/highwater/highwater/internal/zookeeper/rollback"
 	"github.com/highwater/highwater/internal/zookeeper/zktree"
 )
 
@@ -24,6 +25,7 @@ type operator struct {
 	back     bool
 	final    bool // there is no way back
 	done     bool
+	lastRead zktree.Control // of highwater migrate rollback
 }
 
 func (o *operator) begin(c *Cluster) {
@@ -122,7 +124,7 @@ func (o *operator) verify() string {
 	if !z.up() {
 		return "ZooKeeper"
 	}
-	if lines := zktree.NewMirror(zktree.Parse(z.store.Read(zktree.Patterns...), q.passwords), q.passwords).Differences(q.image); len(lines) > 0 {
+	if lines := rollback.Differences(q.image, zktree.Parse(z.store.Read(zktree.Patterns...), q.passwords), q.passwords); len(lines) > 0 {
 		return "equal metadata: " + lines[0]
 	}
 	o.c.check.equal(q.image, "after verify", nil)
@@ -165,10 +167,10 @@ func (o *operator) leaveKRaftMode() string {
 		return o.calm()
 	}
 	if q.image.ZkMigration() == metadata.Migrating && o.c.chance(0.75) {
-		return o.enter("asks for the way back", o.requestRollback)
+		return o.enter("asks for the way back", o.rollBack)
 	}
 	q.stop()
-	return o.enter("stops the controllers", o.takeBack)
+	return o.enter("stops the controllers", o.rollBack)
 }
 
 func (o *operator) control() zktree.Control {
@@ -177,52 +179,8 @@ func (o *operator) control() zktree.Control {
 	return control
 }
 
-// requestWaits is the name in Stats of a rare situation, for which a seed is pinned.
-const requestWaits = "the request for the way back waits until a controller has checked the claim"
-
-func (o *operator) requestRollback() string {
-	z, status := o.c.zk, o.c.quorum.status()
-	switch control := o.control(); {
-	case !z.up():
-	case status.Step == migration.RolledBack && !control.Migration.Exists && !control.Controller.KRaft():
-		return o.enter("restarts the brokers", o.leaveMigrationMode)
-	case control.Migration.Exists && !control.Migration.Rollback:
-		if ops := control.RequestRollback(); ops != nil {
-			o.c.check.must(z.commit(nil, ops...))
-		} else {
-			o.c.count(requestWaits)
-		}
-	}
-	return fmt.Sprintf("the way back: %+v", status)
-}
-
-// takeBack is the way back with stopped controllers. They must run again if ZooKeeper is behind.
-func (o *operator) takeBack() string {
-	z, q := o.c.zk, o.c.quorum
-	if !z.up() {
-		return "ZooKeeper"
-	}
-	if q.image.ZkMigration() == metadata.Migrating && o.verify() != "" {
-		q.stopped = false
-		return o.enter("starts the controllers again", o.requestRollback)
-	}
-	control := o.control()
-	ops := control.Release()
-	if z.claimed() && o.c.chance(0.5) { // as Kafka's guide says
-		ops = z.remove(controllerPath)
-		o.c.count("operator: leaves /migration")
-	}
-	o.c.check.must(z.commit(nil, ops...))
-	return o.enter("restarts the brokers", o.leaveMigrationMode)
-}
-
 func (o *operator) leaveMigrationMode() string {
 	c := o.c
-	for _, b := range c.brokers {
-		if b.followsKRaft && !b.ended {
-			return fmt.Sprintf("broker %d to follow ZooKeeper's controller", b.id)
-		}
-	}
 	if waits, more := o.roll(migratingMode, plainMode); more {
 		return waits
 	}
