@@ -42,6 +42,8 @@ var (
 	Durability      = field("DescribeLogDirs", 18603)
 	IgnoredMinISR   = field("DescribeLogDirs", 18680)
 	ConversionWaits = field("DescribeLogDirs", 18621)
+	Traffic         = field("DescribeLogDirs", 18690)
+	Disks           = field("DescribeLogDirs", 18691)
 	Losses          = field("DescribeLogDirs", 18670)
 	Clients         = field("DescribeCluster", 18620)
 	TopicsDigest    = field("Metadata", 18519)
