@@ -20,8 +20,8 @@ func (g *Groups) ListGroups(r *rpc.Request) *rpc.Pending {
 	if !decodeKept(r, req) {
 		return nil
 	}
-	if g.Lags != nil && asksAboutLag(req) {
-		return g.answerLag(r, req)
+	if p, served := g.serveCall(r, req); served {
+		return p
 	}
 	var parts []*part
 	for _, n := range g.Shards.Led() {

@@ -6,47 +6,33 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-// Lags answers questions about lag, which are JSON. Its methods don't block, and call done once.
+// Lags answers questions about lag. Its methods don't block, and call done once.
 type Lags interface {
 	// AnswerClient reports on the groups that this broker coordinates.
-	AnswerClient(query []byte, visible Visible, done func(report any, err error))
+	AnswerClient(q lag.Query, visible Visible, done func(lag.Report, error))
 	// AnswerBroker gives another coordinator the facts that it asks for.
-	AnswerBroker(question []byte, done func(facts any, err error))
+	AnswerBroker(q *lag.Question, done func(*lag.Answer, error))
 }
 
 // Visible reports whether a client may describe a resource.
 type Visible func(kind kmsg.ACLResourceType, name string) bool
 
-// answerLag handles a ListGroups request that has one of the fields.
-func (g *Groups) answerLag(r *rpc.Request, req *kmsg.ListGroupsRequest) *rpc.Pending {
-	resp := kmsg.NewPtrListGroupsResponse()
-	p, finish := respondLater(req, resp)
-	answerIn := func(f extension.Field) func(any, error) {
-		return func(answer any, err error) {
-			f.SetJSON(&resp.UnknownTags, answer)
-			finish(err)
-		}
-	}
+func (g *Groups) groupLag(r *rpc.Request, q lag.Query, finish finisher[lag.Report]) *rpc.Pending {
 	authorize, client := g.Broker.Authorize, *r.Conn
-	switch query := extension.GroupLag.Get(&req.UnknownTags); {
-	case query != nil:
-		g.Lags.AnswerClient(query, func(kind kmsg.ACLResourceType, name string) bool {
-			return authorize == nil || authorize(&client, auth.Action{Operation: kmsg.ACLOperationDescribe, Type: kind, Name: name, Quiet: true})
-		}, answerIn(extension.GroupLag))
-	case authorize.isBroker(r):
-		g.Lags.AnswerBroker(extension.LagFacts.Get(&req.UnknownTags), answerIn(extension.LagFacts))
-	default:
-		return refuse(r, req, kerr.ClusterAuthorizationFailed)
-	}
+	p, done := finish.whenDone()
+	g.Lags.AnswerClient(q, func(kind kmsg.ACLResourceType, name string) bool {
+		return authorize == nil || authorize(&client, auth.Action{Operation: kmsg.ACLOperationDescribe, Type: kind, Name: name, Quiet: true})
+	}, done)
 	return p
 }
 
-func asksAboutLag(req *kmsg.ListGroupsRequest) bool {
-	return extension.GroupLag.IsSet(&req.UnknownTags) || extension.LagFacts.IsSet(&req.UnknownTags)
+func (g *Groups) lagFacts(_ *rpc.Request, q *lag.Question, finish finisher[*lag.Answer]) *rpc.Pending {
+	p, done := finish.whenDone()
+	g.Lags.AnswerBroker(q, done)
+	return p
 }

@@ -7,15 +7,14 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -25,45 +24,8 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	if !decode(r, &req) {
 		return nil
 	}
-	if s, ok := repair.SkipOf(&req); ok {
-		b.skipLost(r, s)
-		return nil
-	}
-	if v, ok := repair.ReviveOf(&req); ok {
-		state := repair.Revival{Error: "the user needs the operation Alter on the cluster"}
-		if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
-			state = b.Revive(v)
-		}
-		if !v.Poll && state.Error == "" {
-			changesOf(b.Journal, r).record(timeline.Event{Action: timeline.ReviveDir, Kind: timeline.Broker, Name: timeline.NodeName(b.ID), Detail: v.Dir})
-		}
-		respond(r, state.Response())
-		return nil
-	}
-	if q := (undelete.Query{}); extension.KeptTopics.GetJSON(&req.UnknownTags, &q) {
-		report, resp := undelete.Report{Denied: true}, kmsg.NewPtrAlterReplicaLogDirsResponse()
-		if b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) { // the console asks for every user
-			report = b.Replicas().Kept(q)
-		}
-		extension.KeptTopics.SetJSON(&resp.UnknownTags, report)
-		respond(r, resp)
-		return nil
-	}
-	if extension.AcceptLoss.IsSet(&req.UnknownTags) {
-		b.acceptLosses(r, &req)
-		return nil
-	}
-	if extension.AcknowledgeLoss.IsSet(&req.UnknownTags) {
-		b.acknowledgeLosses(r, &req)
-		return nil
-	}
-	if q := (tieredmsg.Resume{}); extension.ResumeTiered.GetJSON(&req.UnknownTags, &q) {
-		b.resumeTiered(r, q)
-		return nil
-	}
-	if q := (tieredmsg.Skip{}); extension.SkipRemote.GetJSON(&req.UnknownTags, &q) {
-		b.skipRemote(r, q)
-		return nil
+	if p, served := b.serveCall(r, &req); served {
+		return p
 	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
 	var order []kafka.TopicPartition
@@ -110,60 +72,50 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 }
 
 // skipLost handles the request of highwater skip-lost.
-func (b *Broker) skipLost(r *rpc.Request, s repair.Skip) {
-	err := b.Authorize.cluster(r, kmsg.ACLOperationAlter)
-	var rep *replica.Replica
-	if err == nil {
-		rep, err = b.Replicas().Lookup(s.Topic, s.Partition)
-	}
+func (b *Broker) skipLost(r *rpc.Request, s repair.Skip) (calls.Code, error) {
+	rep, err := b.Replicas().Lookup(s.Topic, s.Partition)
 	if err == nil {
 		err = rep.AllowSkip(repair.Span{First: s.First, End: s.Last + 1})
 	}
 	if err == nil {
 		changesOf(b.Journal, r).record(b.onBroker(timeline.SkipLost, s.Topic, s.Partition, offsetText(s.First)+" to "+offsetText(s.Last), timeline.None))
 	}
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	resp.Topics = []kmsg.AlterReplicaLogDirsResponseTopic{{
-		Topic: s.Topic, Partitions: []kmsg.AlterReplicaLogDirsResponseTopicPartition{{Partition: s.Partition, ErrorCode: kerr.Code(err)}},
-	}}
-	respond(r, resp)
+	return calls.Code{}, err
 }
 
-// acceptLosses handles the request that kafka-leader-election sends before an unclean election. It
-// needs the same permission as the election, which reports a denial.
-func (b *Broker) acceptLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsRequest) {
-	var asked, accepted []repair.AcceptedLoss
-	small := len(extension.AcceptLoss.Get(&req.UnknownTags)) <= repair.MaxAcceptedLossBytes
-	if small && b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil && extension.AcceptLoss.GetJSON(&req.UnknownTags, &asked) {
-		for _, a := range asked {
-			if b.Replicas().AcceptLoss(r.Received, kafka.TopicPartition{Topic: a.Topic, Partition: a.Partition}, a.LeaderEpoch) {
-				accepted = append(accepted, a)
-				changesOf(b.Journal, r).record(b.onBroker(timeline.AcceptLoss, a.Topic, a.Partition, "", ""))
-			}
+// reviveDir handles the request of highwater revive-dir.
+func (b *Broker) reviveDir(r *rpc.Request, v repair.Revive) (repair.Revival, error) {
+	state := b.Revive(v)
+	if !v.Poll && state.Error == "" {
+		changesOf(b.Journal, r).record(timeline.Event{Action: timeline.ReviveDir, Kind: timeline.Broker, Name: timeline.NodeName(b.ID), Detail: v.Dir})
+	}
+	return state, nil
+}
+
+func (b *Broker) keptTopics(_ *rpc.Request, q undelete.Query) (undelete.Report, error) {
+	return b.Replicas().Kept(q), nil
+}
+
+// acceptLosses handles the request that kafka-leader-election sends before an unclean election.
+func (b *Broker) acceptLosses(r *rpc.Request, asked []repair.AcceptedLoss) (accepted []repair.AcceptedLoss, _ error) {
+	for _, a := range asked {
+		if b.Replicas().AcceptLoss(r.Received, kafka.TopicPartition{Topic: a.Topic, Partition: a.Partition}, a.LeaderEpoch) {
+			accepted = append(accepted, a)
+			changesOf(b.Journal, r).record(b.onBroker(timeline.AcceptLoss, a.Topic, a.Partition, "", ""))
 		}
 	}
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	extension.AcceptLoss.SetJSON(&resp.UnknownTags, accepted)
-	respond(r, resp)
+	return accepted, nil
 }
 
 // acknowledgeLosses handles the request of highwater acknowledge-loss.
-func (b *Broker) acknowledgeLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirsRequest) {
-	var asked, done loss.Acknowledgement
-	var err error
-	small := len(extension.AcknowledgeLoss.Get(&req.UnknownTags)) <= loss.MaxAcknowledgementBytes
-	switch {
-	case b.Authorize.cluster(r, kmsg.ACLOperationAlter) != nil:
-		done.Error = "the user needs the operation Alter on the cluster"
-	case !small || !extension.AcknowledgeLoss.GetJSON(&req.UnknownTags, &asked):
-		done.Error = "the request is malformed or too large"
-	default:
-		if done.Losses, err = b.Replicas().AcknowledgeLosses(asked.Losses); err != nil {
-			done.Error = err.Error()
-		}
+func (b *Broker) acknowledgeLosses(r *rpc.Request, asked loss.Acknowledgement) (loss.Acknowledgement, error) {
+	removed, err := b.Replicas().AcknowledgeLosses(asked.Losses)
+	done := loss.Acknowledgement{Losses: removed}
+	if err != nil {
+		done.Error = err.Error()
 	}
 	var events []timeline.Event
-	for _, l := range done.Losses {
+	for _, l := range removed {
 		event := b.onBroker(timeline.AcknowledgeLoss, l.Topic, l.Partition, offsetText(l.First)+" to "+offsetText(l.Last), timeline.None)
 		if l.Cause == loss.Unlisted {
 			event.Count, event.Partitions = 0, nil
@@ -171,39 +123,27 @@ func (b *Broker) acknowledgeLosses(r *rpc.Request, req *kmsg.AlterReplicaLogDirs
 		events = append(events, event)
 	}
 	changesOf(b.Journal, r).record(events...)
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	extension.AcknowledgeLoss.SetJSON(&resp.UnknownTags, done)
-	respond(r, resp)
+	return done, nil
 }
 
 // resumeTiered handles the request of highwater tiered resume.
-func (b *Broker) resumeTiered(r *rpc.Request, q tieredmsg.Resume) {
-	answer := tieredmsg.Resumption{Error: "the user needs the operation Alter on the cluster"}
-	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
-		answer = b.Replicas().Resume(r.Received, q)
-	}
+func (b *Broker) resumeTiered(r *rpc.Request, q tieredmsg.Resume) (tieredmsg.Resumption, error) {
+	answer := b.Replicas().Resume(r.Received, q)
 	if t := b.Image().TopicByID(q.TopicID); t != nil && answer.Done && answer.End != q.After.Last+1 {
 		changesOf(b.Journal, r).record(b.onBroker(timeline.ResumeTiered, t.Name, q.Partition, offsetText(answer.End), offsetText(q.After.Last+1)))
 	}
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	extension.ResumeTiered.SetJSON(&resp.UnknownTags, answer)
-	respond(r, resp)
+	return answer, nil
 }
 
 // skipRemote handles the request of highwater skip-lost about remote records.
-func (b *Broker) skipRemote(r *rpc.Request, q tieredmsg.Skip) {
-	loss := tieredmsg.Loss{Error: "the user needs the operation Alter on the cluster"}
-	if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
-		if rep, err := b.Replicas().Lookup(q.Topic, q.Partition); err != nil {
-			loss.Error = err.Error()
-		} else {
-			loss = b.Replicas().Remote().SkipLost(rep, q)
-		}
+func (b *Broker) skipRemote(r *rpc.Request, q tieredmsg.Skip) (tieredmsg.Loss, error) {
+	rep, err := b.Replicas().Lookup(q.Topic, q.Partition)
+	if err != nil {
+		return tieredmsg.Loss{Error: err.Error()}, nil
 	}
+	loss := b.Replicas().Remote().SkipLost(rep, q)
 	if q.Drop && !loss.Pending && loss.Error == "" {
 		changesOf(b.Journal, r).record(b.onBroker(timeline.SkipLost, q.Topic, q.Partition, offsetText(q.First)+" to "+offsetText(q.Last), timeline.None))
 	}
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	extension.SkipRemote.SetJSON(&resp.UnknownTags, loss)
-	respond(r, resp)
+	return loss, nil
 }

@@ -5,7 +5,6 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -61,20 +60,8 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	if !decode(r, &req) {
 		return nil
 	}
-	if query := extension.Clients.Get(&req.UnknownTags); query != nil && b.Clients != nil {
-		return b.describeClients(r, query)
-	}
-	if query := extension.History.Get(&req.UnknownTags); query != nil && b.History != nil {
-		return b.describeHistory(r, query)
-	}
-	if q, ok := timelineQuery(&req); ok && b.Journal != nil {
-		return b.describeTimeline(r, q)
-	}
-	if q, ok := storesQuery(&req); ok && b.RefusedStores != nil {
-		return b.describeStores(r, q)
-	}
-	if query := extension.StandbyQuery.Get(&req.UnknownTags); query != nil && b.Pair != nil {
-		return b.standbyQuery(r, query, extension.RestoreBatches.Get(&req.UnknownTags))
+	if p, served := b.serveCall(r, &req); served {
+		return p
 	}
 	return describeCluster(r, b.Authorize, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		image := b.Image()

@@ -3,7 +3,6 @@ package api
 // This file notes the topics that a client uses, and answers highwater clients.
 
 import (
-	"encoding/json"
 	"slices"
 	"strconv"
 
@@ -11,41 +10,32 @@ import (
 
 	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-// maxClientsQuery is enough for the longest name of a group.
-const maxClientsQuery = 256 << 10
-
-// describeClients answers a DescribeCluster with extension.Clients.
-func (b *Broker) describeClients(r *rpc.Request, query []byte) *rpc.Pending {
-	if q, ok := refusalsQuery(query); ok {
-		return b.describeRefusals(r, q)
+// describeClients responds within its turn, because encoding the report is much of the work.
+func (b *Broker) describeClients(r *rpc.Request, q activity.Query, finish finisher[activity.Report]) *rpc.Pending {
+	if err := b.checkClientsQuery(r, q); err != nil {
+		finish(r, activity.Report{}, err)
+		return nil
 	}
-	resp := kmsg.NewPtrDescribeClusterResponse()
-	if q, err := b.clientsQuery(r, query); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kerr.Code(err), kerr.Message(err)
-	} else {
-		defer r.TakeReportTurn().Leave()
-		report := b.Clients.Report(r.Now, q)
-		if !q.WithBrokers {
-			report.Clients = slices.DeleteFunc(report.Clients, sentByBroker(b.Image(), b.Config().InterBrokerListener))
-		}
-		if q.Limit > 0 { // otherwise the client ranks the sums
-			report.Clients = q.Rank(report.Clients)
-		}
-		hiddenTopic, hiddenGroup := b.hides(r, kmsg.ACLResourceTypeTopic), b.hides(r, kmsg.ACLResourceTypeGroup)
-		for i := range report.Clients {
-			c := &report.Clients[i]
-			c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hiddenTopic), slices.DeleteFunc(c.Reads, hiddenTopic)
-			c.Groups = slices.DeleteFunc(c.Groups, hiddenGroup)
-		}
-		extension.Clients.SetJSON(&resp.UnknownTags, report)
+	defer r.TakeReportTurn().Leave()
+	report := b.Clients.Report(r.Now, q)
+	if !q.WithBrokers {
+		report.Clients = slices.DeleteFunc(report.Clients, sentByBroker(b.Image(), b.Config().InterBrokerListener))
 	}
-	respond(r, resp)
+	if q.Limit > 0 { // otherwise the client ranks the sums
+		report.Clients = q.Rank(report.Clients)
+	}
+	hiddenTopic, hiddenGroup := b.hides(r, kmsg.ACLResourceTypeTopic), b.hides(r, kmsg.ACLResourceTypeGroup)
+	for i := range report.Clients {
+		c := &report.Clients[i]
+		c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hiddenTopic), slices.DeleteFunc(c.Reads, hiddenTopic)
+		c.Groups = slices.DeleteFunc(c.Groups, hiddenGroup)
+	}
+	finish(r, report, nil)
 	return nil
 }
 
@@ -61,21 +51,15 @@ func sentByBroker(image *metadata.Image, listener string) func(activity.Client) 
 	}
 }
 
-// clientsQuery decodes a query, and checks that the user may ask it.
-func (b *Broker) clientsQuery(r *rpc.Request, query []byte) (q activity.Query, _ error) {
-	const describe = kmsg.ACLOperationDescribe
-	if err := b.Authorize.cluster(r, describe); err != nil {
-		return q, err
-	}
+// checkClientsQuery checks that the user may describe the topic and the group of a query.
+func (b *Broker) checkClientsQuery(r *rpc.Request, q activity.Query) error {
 	switch {
-	case len(query) > maxClientsQuery || json.Unmarshal(query, &q) != nil:
-		return q, kerr.InvalidRequest.With("The query for clients is malformed or too long")
-	case q.Topic != "" && !b.may(r, describe, kmsg.ACLResourceTypeTopic, q.Topic):
-		return q, kerr.TopicAuthorizationFailed.With("The user needs Describe on the topic")
-	case q.Group != "" && !b.may(r, describe, kmsg.ACLResourceTypeGroup, q.Group):
-		return q, kerr.GroupAuthorizationFailed.With("The user needs Describe on the group")
+	case q.Topic != "" && !b.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, q.Topic):
+		return kerr.TopicAuthorizationFailed.With("The user needs Describe on the topic")
+	case q.Group != "" && !b.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, q.Group):
+		return kerr.GroupAuthorizationFailed.With("The user needs Describe on the group")
 	}
-	return q, nil
+	return nil
 }
 
 // hides returns a function that reports whether the user may not see a topic or a group.

@@ -9,41 +9,37 @@ package api
 //     the rules above to their answers.
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/insight/activity"
-	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-func refusalsQuery(query []byte) (q activity.Query, ok bool) {
-	ok = query != nil && len(query) <= maxClientsQuery && json.Unmarshal(query, &q) == nil && q.Refused
-	return q, ok
-}
-
-func (b *Broker) describeRefusals(r *rpc.Request, q activity.Query) *rpc.Pending {
+func (b *Broker) describeRefusals(r *rpc.Request, q activity.Query, finish finisher[activity.RefusalReports]) *rpc.Pending {
 	own := r.Conn.Principal
 	onlyOwn := !b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, clusterName)
 	if onlyOwn {
 		if q.User != "" && q.User != own && "User:"+q.User != own {
-			return deny(r, kerr.ClusterAuthorizationFailed)
+			finish(r, activity.RefusalReports{}, &calls.Denial{Operation: kmsg.ACLOperationDescribe})
+			return nil
 		}
 		q.User = own
 	}
-	var voters []Voter
-	if q.Controllers && b.Voters != nil {
-		voters = b.Voters()
-	}
-	others := make([]activity.RefusalReport, len(voters))
-	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+	forVoters := activity.Query{Refused: true, User: q.User}
+	return b.askVoters(q.Controllers, calls.Refusals, forVoters, func(r *rpc.Request, voters []voterAnswer[activity.RefusalReports]) {
 		defer r.TakeReportTurn().Leave()
-		reports := append([]activity.RefusalReport{b.Clients.Refusals(r.Now, q)}, others...)
+		reports := []activity.RefusalReport{b.Clients.Refusals(r.Now, q)}
 		reports[0].Node = b.ID
+		for _, v := range voters {
+			if v.err != nil {
+				reports = append(reports, activity.RefusalReport{Node: v.id, Error: v.err.Error()})
+			} else {
+				reports = append(reports, v.answer.Nodes[0])
+			}
+		}
 		for i := range reports {
 			list := reports[i].Refusals
 			if onlyOwn { // the query also matches the user "User:" + own
@@ -54,18 +50,8 @@ func (b *Broker) describeRefusals(r *rpc.Request, q activity.Query) *rpc.Pending
 			}
 			reports[i].Refusals = activity.MergeRefusals(list)
 		}
-		respondRefusals(r, activity.RefusalReports{Nodes: reports, OnlyOwn: onlyOwn})
-	}}
-	done := afterAll(len(voters), p.Complete)
-	for i, v := range voters {
-		req := kmsg.NewPtrDescribeClusterRequest()
-		extension.Clients.SetJSON(&req.UnknownTags, activity.Query{Refused: true, User: q.User})
-		v.Ask(req, func(resp kmsg.Response, err error) {
-			others[i] = refusalsOfVoter(v.ID, resp, err)
-			done()
-		})
-	}
-	return p
+		finish(r, activity.RefusalReports{Nodes: reports, OnlyOwn: onlyOwn}, nil)
+	})
 }
 
 // hideResource removes the name of a resource that the client may not describe.
@@ -89,42 +75,8 @@ func (b *Broker) hideResource(r *rpc.Request, d *activity.Denial) {
 	}
 }
 
-func refusalsOfVoter(id kafka.BrokerID, m kmsg.Response, err error) activity.RefusalReport {
-	if err != nil {
-		return activity.RefusalReport{Node: id, Error: err.Error()}
-	}
-	var answer activity.RefusalReports
-	resp, _ := m.(*kmsg.DescribeClusterResponse)
-	if resp == nil || !extension.Clients.GetJSON(&resp.UnknownTags, &answer) || len(answer.Nodes) == 0 {
-		return activity.RefusalReport{Node: id, Error: "it runs Kafka or an older release, or refuses the broker"}
-	}
-	return answer.Nodes[0]
-}
-
-// orRefusals answers a broker's query for refusals, and leaves other requests to describe. The
-// answer isn't filtered, so it needs a node's permission.
-func (c *Controller) orRefusals(describe rpc.Handler) rpc.Handler {
-	return func(r *rpc.Request) *rpc.Pending {
-		var req kmsg.DescribeClusterRequest
-		if !decode(r, &req) {
-			return nil
-		}
-		q, ok := refusalsQuery(extension.Clients.Get(&req.UnknownTags))
-		if !ok || c.Clients == nil {
-			return describe(r)
-		}
-		if err := c.Authorize.cluster(r, kmsg.ACLOperationClusterAction); err != nil {
-			return deny(r, err)
-		}
-		report := c.Clients.Refusals(r.Now, q)
-		report.Node = c.ID
-		respondRefusals(r, activity.RefusalReports{Nodes: []activity.RefusalReport{report}})
-		return nil
-	}
-}
-
-func respondRefusals(r *rpc.Request, reports activity.RefusalReports) {
-	resp := kmsg.NewPtrDescribeClusterResponse()
-	extension.Clients.SetJSON(&resp.UnknownTags, reports)
-	respond(r, resp)
+func (c *Controller) describeRefusals(r *rpc.Request, q activity.Query) (activity.RefusalReports, error) {
+	report := c.Clients.Refusals(r.Now, q)
+	report.Node = c.ID
+	return activity.RefusalReports{Nodes: []activity.RefusalReport{report}}, nil
 }

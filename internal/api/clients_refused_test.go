@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/insight/meter"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -26,15 +26,16 @@ func TestRefusalsOfControllers(t *testing.T) {
 	}
 	w.Voters = func() []Voter {
 		return []Voter{{9, func(req kmsg.Request, done func(kmsg.Response, error)) {
-			done(call(w, c.orRefusals(nil), req, req.ResponseKind()), nil)
+			done(call(w, c.orCall(nil), req, req.ResponseKind()), nil)
 		}}, {8, func(_ kmsg.Request, done func(kmsg.Response, error)) { done(nil, errors.New("down")) }}}
 	}
 	f := func(want string) {
 		t.Helper()
-		req := kmsg.NewPtrDescribeClusterRequest()
-		extension.Clients.SetJSON(&req.UnknownTags, activity.Query{Refused: true, Controllers: true})
-		var reports activity.RefusalReports
-		extension.Clients.GetJSON(&call(w, w.DescribeCluster, req, kmsg.NewPtrDescribeClusterResponse()).UnknownTags, &reports)
+		req := calls.Refusals.Request(activity.Query{Refused: true, Controllers: true})
+		reports, err := calls.Refusals.Answer(call(w, w.DescribeCluster, req, req.ResponseKind()), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
 		var got string
 		for _, n := range reports.Nodes[1:] {
 			got += fmt.Sprintf("%d failed=%t", n.Node, n.Error != "")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/insight/meter"
@@ -146,7 +147,9 @@ func (c *Controller) DescribeConfigs(r *rpc.Request) *rpc.Pending {
 func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	return describeCluster(r, c.Authorize, controllerEndpoints, c.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		if c.Migration != nil {
-			migration.AnswerStatus(req, resp, c.Migration)
+			calls.MigrationStatus.Serve(req, calls.Listener{}, func(calls.None, calls.Reply[migration.Status]) kmsg.Response {
+				return calls.MigrationStatus.AddAnswer(resp, c.Migration())
+			})
 		}
 		image := c.Image()
 		if err := listsControllers(image.MetadataVersion()); err != nil {
@@ -201,7 +204,7 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 			routes[i].Handle = c.guard(op, r.Handle)
 		}
 		if kmsg.Key(r.Key) == kmsg.DescribeCluster {
-			routes[i].Handle = c.orRefusals(c.orStores(c.orTimeline(routes[i].Handle)))
+			routes[i].Handle = c.orCall(routes[i].Handle)
 		}
 	}
 	return routes

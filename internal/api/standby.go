@@ -1,8 +1,7 @@
 package api
 
 import (
-	"encoding/json"
-	"fmt"
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
@@ -29,51 +29,19 @@ type Pair interface {
 	NoteArrival(client string) bool
 }
 
-// maxQuery limits the bytes of a standby.Query, which may contain a client's Metadata request.
-// maxLogsQuery is for a broker's question about a cut, or the order of a restore. Both describe
-// all logs.
-const (
-	maxQuery     = 4 << 20
-	maxLogsQuery = 96 << 20
-)
-
-// standbyQuery answers the query in a DescribeCluster request.
-func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pending {
-	var answer *standby.Answer
-	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
-		resp := kmsg.NewPtrDescribeClusterResponse()
-		extension.StandbyQuery.SetJSON(&resp.UnknownTags, answer)
-		respond(r, resp)
-	}}
-	var head struct{ Kind standby.Kind }
-	var q standby.Query
+// standbyQuery answers calls.Standby.
+func (b *Broker) standbyQuery(r *rpc.Request, q standby.Query, finish finisher[*standby.Answer]) *rpc.Pending {
+	p, reply := finish.whenDone()
 	changed := changesOf(b.Journal, r)
 	done := func(a *standby.Answer) {
 		changed.order(&q, a)
-		answer = a
-		p.Complete()
-	}
-	limit := maxQuery
-	if len(query) > limit && (b.Authorize.isBroker(r) || b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName)) {
-		limit = maxLogsQuery
-	}
-	valid, op := len(query) <= limit && json.Unmarshal(query, &head) == nil, kmsg.ACLOperationClusterAction
-	may := b.Authorize.may
-	switch head.Kind {
-	case standby.AskStatus:
-		op, may = kmsg.ACLOperationDescribe, b.Authorize.quietly // the console asks for every user
-	case standby.AskOrder, standby.RestoreState, standby.RestoreStep, standby.RestoreEnds, standby.RestoreAppend, standby.RestoreLag:
-		op = kmsg.ACLOperationAlter
+		reply(a, nil)
 	}
 	switch {
-	case !may(r, op, kmsg.ACLResourceTypeCluster, clusterName):
-		done(&standby.Answer{Denied: true, Error: fmt.Sprintf("%s needs %v on cluster %s", r.Conn.Principal, op, b.ClusterID)})
-	case !valid || json.Unmarshal(query, &q) != nil || len(q.Order.SourceAddresses)+len(q.Order.OwnAddresses) > 100:
-		done(&standby.Answer{Error: "the query is malformed or too large"})
 	case q.Kind == standby.AskSignpost:
 		done(b.answerSignpost(r, q.Client))
 	case q.Kind.OfRestore():
-		b.restoreQuery(r, q, batches, done)
+		b.restoreQuery(r, q, done)
 	default:
 		b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, done)
 	}
@@ -83,10 +51,10 @@ func (b *Broker) standbyQuery(r *rpc.Request, query, batches []byte) *rpc.Pendin
 // restoreBuffers has the memory for a restore's batches, which outlive the request's body.
 var restoreBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-func (b *Broker) restoreQuery(r *rpc.Request, q standby.Query, batches []byte, done func(*standby.Answer)) {
+func (b *Broker) restoreQuery(r *rpc.Request, q standby.Query, done func(*standby.Answer)) {
 	r.TimeQuota = nil // the restored quotas are for the applications
 	buffer := restoreBuffers.Get().(*[]byte)
-	*buffer = append((*buffer)[:0], batches...)
+	*buffer = append((*buffer)[:0], q.Restore.Appends...)
 	q.Restore.Appends = *buffer
 	q.Restore.Sender = standby.Login{Principal: r.Conn.Principal, Host: r.Conn.Remote.Addr()}
 	b.Pair.Ask(r.Conn.Listener, r.Conn.Principal, q, func(a *standby.Answer) {
@@ -97,7 +65,7 @@ func (b *Broker) restoreQuery(r *rpc.Request, q standby.Query, batches []byte, d
 
 // answerSignpost handles a request as if the signpost's client had sent it here.
 func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *standby.Answer {
-	refusal, self := &standby.Answer{Error: "this broker can't answer the client"}, b.Image().Broker(b.ID)
+	refusal, self := standby.Failed(errors.New("this broker can't answer the client")), b.Image().Broker(b.ID)
 	if c == nil || self == nil || !b.Replicas().Serving() {
 		return refusal
 	}
@@ -176,7 +144,7 @@ func (b *Broker) point(r *rpc.Request, local rpc.Handler) *rpc.Pending {
 		ClientID: strings.Clone(r.ClientID), APIKey: r.Key, APIVersion: r.Version,
 	}
 	req := kmsg.RequestForKey(r.Key)
-	if len(r.Body) > maxQuery/2 || !decode(r, req) {
+	if len(r.Body) > calls.MaxStandbyQuery/2 || !decode(r, req) {
 		r.Response.None, r.Response.Close = true, true
 		return nil
 	}

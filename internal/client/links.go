@@ -38,6 +38,11 @@ func (l *Links) AskOnce(b *kgo.Broker, req kmsg.Request) (kmsg.Response, error) 
 	return l.AskWithin(b, req, 0)
 }
 
+// Over returns AskOnce for one broker.
+func (l *Links) Over(b *kgo.Broker) func(kmsg.Request) (kmsg.Response, error) {
+	return func(req kmsg.Request) (kmsg.Response, error) { return l.AskOnce(b, req) }
+}
+
 // AskWithin is AskOnce with a shorter limit, unless that is 0.
 func (l *Links) AskWithin(b *kgo.Broker, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(l.Admin.Context, cmp.Or(limit, l.Admin.Config.Duration("request.timeout.ms")))

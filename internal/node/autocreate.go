@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -161,7 +160,7 @@ func (n *Node) autoCreated(name string, err error) {
 	}
 	more := []any{"topic", name, "error", err}
 	i := slices.IndexFunc(config.InternalTopics, func(t config.InternalTopic) bool { return t.Name == name })
-	if i >= 0 && strings.Contains(strings.ToLower(err.Error()), "replication factor") {
+	if i >= 0 && errors.Is(err, kerr.InvalidReplicationFactor) {
 		more = append(more, "fix", "start enough brokers, or lower "+config.InternalTopics[i].ReplicationFactorKey+" on all nodes; the topic keeps that factor when brokers join, so with 1 a lost disk loses its records")
 	}
 	n.log.Warn("could not create topic for clients", more...)

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
@@ -42,9 +42,9 @@ func TestNoHistoryWithoutAConsole(t *testing.T) {
 	f := func(query string, code int16, want string) {
 		t.Helper()
 		req := kmsg.NewPtrDescribeClusterRequest()
-		extension.History.Set(&req.UnknownTags, []byte(query))
+		calls.History.Field.Set(&req.UnknownTags, []byte(query))
 		resp, err := req.RequestWith(t.Context(), cl)
-		if err != nil || resp.ErrorCode != code || string(extension.History.Get(&resp.UnknownTags)) != want {
+		if err != nil || resp.ErrorCode != code || string(calls.History.Field.Get(&resp.UnknownTags)) != want {
 			t.Errorf("%s: %+v, %v", query, resp, err)
 		}
 	}

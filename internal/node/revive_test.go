@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -41,9 +42,10 @@ func TestReviveDir(t *testing.T) {
 		t.Helper()
 		q := repair.Revive{Dir: dir, Replace: replace}
 		wait.Until(t, "the revival", func() bool {
-			resp, err := q.Request().RequestWith(ctx, cl.Broker(1))
+			var err error
+			state, err = calls.ReviveDir.Answer(cl.Broker(1).Request(ctx, calls.ReviveDir.Request(q)))
 			check(err)
-			state, q.Poll = repair.RevivalOf(resp)
+			q.Poll = true
 			return state.Step == ""
 		})
 		return state

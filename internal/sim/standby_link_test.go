@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -153,7 +154,7 @@ func (s *side) takeOver() {
 }
 
 func (s *side) query(n *raftNode, q standby.Query) (*standby.Answer, error) {
-	return standby.AnswerOf(s.requestOnce(n.visitor(), q.Request(), 30*time.Second))
+	return calls.Standby.Answer(s.requestOnce(n.visitor(), calls.Standby.Request(q), 30*time.Second))
 }
 
 // problems returns the problems that highwater standby status shows.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -63,7 +64,7 @@ func (g *rig) tryUndelete(id kafka.TopicID, name string) {
 	for _, f := range undelete.Merge(reports).Topics {
 		if f.ID == id && len(f.Answered) == len(reports) {
 			sources, _ := f.Plan()
-			g.decide(undelete.Command{Deletion: f.Deletion(), Name: name, Sources: sources}.Request())
+			g.decide(calls.Undelete.Request(undelete.Command{Deletion: f.Deletion(), Name: name, Sources: sources}))
 		}
 	}
 }
@@ -79,7 +80,7 @@ func (g *rig) undelete(id kafka.TopicID, name string) {
 
 func (g *rig) purge(id kafka.TopicID) {
 	t, _ := undelete.Get(g.image(), id)
-	g.decide(undelete.Command{Deletion: t.Deletion(), Purge: true}.Request())
+	g.decide(calls.Undelete.Request(undelete.Command{Deletion: t.Deletion(), Purge: true}))
 }
 
 // wipe restarts a broker with an empty disk.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/record"
@@ -246,7 +247,7 @@ func (m *pairing) returnWithSkippedRecord() {
 	skip := repair.Skip{Topic: stream, First: offset, Last: offset}
 	m.await("the primary to skip the record", func() string {
 		for _, n := range a.brokers {
-			_, _ = a.requestOnce(n.visitor(), skip.Request(), time.Second) // refused until it is lost
+			_, _ = a.requestOnce(n.visitor(), calls.SkipLost.Request(skip), time.Second) // refused until it is lost
 		}
 		return a.damage()
 	})

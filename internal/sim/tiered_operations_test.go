@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/log/storage"
@@ -185,7 +186,7 @@ func (m *tiering) undeleteAfter(meanwhile func()) {
 		if found, err := survey.Topic(); err == nil && survey.Settled {
 			plan, err := undeleteplan.Restore(found, tieredTopic, kafka.TopicID{})
 			must(err)
-			m.decide(plan.Request())
+			m.decide(calls.Undelete.Request(plan.Command))
 		}
 		return false
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -90,7 +91,7 @@ func (g *rig) tryRestore(id kafka.TopicID) string {
 			g.c.Stats["sources that had a fault"]++
 		}
 	}
-	resp := g.decide(undelete.Command{Deletion: found.Deletion(), Name: topicName, Sources: sources}.Request())
+	resp := g.decide(calls.Undelete.Request(undelete.Command{Deletion: found.Deletion(), Name: topicName, Sources: sources}))
 	return unless(g.image().TopicByID(id) != nil, schema.ErrorCode(resp))
 }
 

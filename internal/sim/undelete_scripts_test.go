@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -78,7 +79,7 @@ func (m *undeletion) hideStaleRecord() {
 	must(err)
 	m.deleteUnnoticed()
 	m.update(stale)
-	m.command(m.plan(source).Request())
+	m.command(calls.Undelete.Request(m.plan(source)))
 	m.awaitRecovery()
 	m.rejoin(stale)
 	for _, s := range m.c.data.segmentsOf(stale, stale.logIn(m.name, 0).Path()) {
@@ -92,7 +93,7 @@ func (m *undeletion) renameUnnoticed() {
 	m.deleteUnnoticed()
 	command := m.plan(source)
 	m.name, command.Name = "renamed", "renamed"
-	m.command(command.Request())
+	m.command(calls.Undelete.Request(command))
 	m.update(late)
 	m.awaitRecovery()
 	m.rejoin(late)

@@ -206,8 +206,8 @@ func (m *undeletion) deleteTopic() {
 		}
 	}
 	if m.earlier != nil {
-		m.command(m.earlier.Request())
-		m.command(undelete.Command{Deletion: m.earlier.Deletion, Purge: true}.Request())
+		m.command(calls.Undelete.Request(*m.earlier))
+		m.command(calls.Undelete.Request(undelete.Command{Deletion: m.earlier.Deletion, Purge: true}))
 		require(m.image().TopicByID(m.id) == nil && undelete.Has(m.image(), m.id), "a late command has acted on the next deletion")
 	}
 }
@@ -275,7 +275,7 @@ func (m *undeletion) endWithoutTopic() {
 	o := undelete.Outcome{Producer: m.producer, CoordinatorEpoch: scriptedCoordinatorEpoch, Committed: m.chooseOutcome()}
 	if t, ok := undelete.Tracking(m.image(), m.name); ok && m.image().Topic(m.name) == nil {
 		for _, o := range []undelete.Outcome{o, {Producer: m.producer, Committed: !o.Committed}} {
-			require(m.command(undelete.Ending{Topics: []undelete.Deletion{t.Deletion()}, Outcome: o}.Request()) == 0, "an outcome was refused")
+			require(m.command(calls.KeptOutcome.Request(undelete.Ending{Topics: []undelete.Deletion{t.Deletion()}, Outcome: o})) == 0, "an outcome was refused")
 		}
 	}
 }
@@ -348,7 +348,7 @@ func (m *undeletion) restore(command undelete.Command) {
 	s, source := command.Sources[0], m.c.node(command.Sources[0].Broker)
 	taken := m.image().Topic(m.name) != nil
 	if taken {
-		require(m.command(command.Request()) == kerr.TopicAlreadyExists.Code, "the name was given twice")
+		require(m.command(calls.Undelete.Request(command)) == kerr.TopicAlreadyExists.Code, "the name was given twice")
 	}
 	renamed := taken || m.oneIn(5)
 	if renamed {
@@ -366,11 +366,11 @@ func (m *undeletion) restore(command undelete.Command) {
 	}
 	m.c.data.watch = nil
 	for range 2 {
-		require(m.command(command.Request()) == 0, "the restoration was refused")
+		require(m.command(calls.Undelete.Request(command)) == 0, "the restoration was refused")
 	}
 	m.earlier = &command
 	m.checkMetadata(s)
-	require(m.command(undelete.Ending{Topics: []undelete.Deletion{command.Deletion}}.Request()) != 0, "an outcome was accepted too late")
+	require(m.command(calls.KeptOutcome.Request(undelete.Ending{Topics: []undelete.Deletion{command.Deletion}})) != 0, "an outcome was accepted too late")
 	if m.oneIn(4) {
 		m.sleep(keptCheck)
 	}
@@ -481,7 +481,7 @@ func (m *undeletion) erase() {
 	require(m.commits()[m.name] == 0, "the offsets of a deleted topic are listed")
 	if m.oneIn(2) {
 		for t := range undelete.All(m.image()) {
-			m.command(undelete.Command{Deletion: t.Deletion(), Purge: true}.Request())
+			m.command(calls.Undelete.Request(undelete.Command{Deletion: t.Deletion(), Purge: true}))
 		}
 	} else {
 		m.configure("", holdKey, true)

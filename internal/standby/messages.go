@@ -2,10 +2,7 @@ package standby
 
 import (
 	"errors"
-	"fmt"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
@@ -94,6 +91,7 @@ type LogReading struct {
 	Moved cut.Moved `json:",omitzero"`
 	// Error says why the log wasn't read. After a survey or a review, the cut then leaves it out.
 	Error string `json:",omitempty"`
+	Code  Code   `json:",omitempty"`
 }
 
 // ClientRequest is a question about leaders or coordinators that a signpost passes on.
@@ -112,8 +110,9 @@ type ClientRequest struct {
 
 // Answer is the response to a Query.
 type Answer struct {
-	// Error says why the query has failed. AnswerOf then returns an error instead of the answer.
+	// Error says why the query has failed. The caller then gets an error instead of the answer.
 	Error string `json:",omitempty"`
+	Code  Code   `json:",omitempty"`
 	// Denied marks an Error as a missing permission.
 	Denied    bool   `json:",omitempty"`
 	ClusterID string `json:"Cluster"`
@@ -349,9 +348,6 @@ func setList[T any](lists map[pair.List]any, l pair.List, elements []T) {
 	}
 }
 
-// ErrUnsupported indicates that a node has ignored a Query or a Command.
-var ErrUnsupported = errors.New("it doesn't run Highwater")
-
 // AliveError is the error of a broker that runs, so its cluster may take writes.
 type AliveError struct{ Err error }
 
@@ -360,39 +356,16 @@ func (a AliveError) Unwrap() error { return a.Err }
 
 // MayRun reports whether an error is no sign of a lost cluster.
 func MayRun(err error) bool {
-	return errors.Is(err, describe.ErrDenied) || errors.Is(err, ErrUnsupported) || errors.As(err, new(AliveError))
-}
-
-// Request returns the request that carries the query.
-func (q Query) Request() kmsg.Request {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.StandbyQuery.SetJSON(&req.UnknownTags, q)
-	extension.RestoreBatches.Set(&req.UnknownTags, q.Restore.Appends)
-	return req
-}
-
-// AnswerOf returns the answer in the response to a Query.
-func AnswerOf(resp kmsg.Response, err error) (*Answer, error) {
-	a := new(Answer)
-	switch {
-	case err != nil:
-		return nil, err
-	case !extension.StandbyQuery.GetJSON(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, a):
-		return nil, ErrUnsupported
-	case a.Denied:
-		return nil, fmt.Errorf("%w: %s", describe.ErrDenied, a.Error)
-	case a.Error != "":
-		return nil, AliveError{errors.New(a.Error)}
-	}
-	return a, nil
+	return errors.Is(err, describe.ErrDenied) || errors.Is(err, extension.ErrUnsupported) || errors.As(err, new(AliveError))
 }
 
 // Outcome is the response to a Command.
 type Outcome struct {
 	// State is the one after the command, or the current one if that has failed or only reads.
 	State pair.State
-	// Error is empty on success. Brokers recognize ErrChanged by its text, and decide again.
+	// Error is empty on success. After ErrChanged, brokers decide again.
 	Error string
+	Code  Code `json:",omitempty"`
 	// Sender is set in the outcome of a Command.Restore. It tells a broker its principal at the
 	// controller, which the restored ACLs must not lock out.
 	Sender *Login `json:",omitempty"`

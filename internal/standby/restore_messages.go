@@ -7,10 +7,9 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
 )
 
@@ -98,13 +97,13 @@ type RestoreAnswer struct {
 	Sender Login `json:",omitzero"`
 }
 
-// ErrCannotRestore ends the text of each error about a node that runs Kafka.
+// ErrCannotRestore ends the text of each error about a node that runs Kafka. Release 0.6.0 looks
+// for it there.
 var ErrCannotRestore = errors.New("doesn't run a release of Highwater that can restore a cluster")
 
-// RestoreAnswerOf is AnswerOf for the queries of a restore.
-func RestoreAnswerOf(resp kmsg.Response, err error) (*Answer, error) {
-	a, err := AnswerOf(resp, err)
-	if errors.Is(err, ErrUnsupported) {
+// ForRestore explains the outcome of a restore's query to a node that doesn't know it.
+func ForRestore(a *Answer, err error) (*Answer, error) {
+	if errors.Is(err, extension.ErrUnsupported) {
 		return nil, fmt.Errorf("it %w", ErrCannotRestore)
 	}
 	return a, err

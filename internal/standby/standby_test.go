@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -144,7 +145,7 @@ func TestHarmfulDefaults(t *testing.T) {
 
 func TestPromoteRefusesASourceThatAnswers(t *testing.T) {
 	lost := errors.New("no response")
-	for _, err := range []error{lost, AliveError{lost}, describe.ErrDenied, ErrUnsupported} {
+	for _, err := range []error{lost, AliveError{lost}, describe.ErrDenied, extension.ErrUnsupported} {
 		v := &View{Image: metadata.Empty(), State: pair.State{Version: 1, Role: pair.Standby}, PeerError: err, LastCatalog: &describe.Catalog{Problems: []string{"not copied"}}}
 		if p, c := Decide(v, Order{Verb: Promote}, kafka.UUID{}); (c != nil) != (err == lost) || !slices.Contains(p.Notes, "not copied") {
 			t.Errorf("%v: plan %+v", err, p)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cluster/balance"
@@ -21,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/log/cut"
 	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/ledger"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/log/storage"
@@ -171,9 +173,9 @@ func names() map[string]string {
 			migration.ForRegistration, migration.ForBroker, migration.ForAnswer, migration.ForMode, migration.Outdated),
 		"special names": words(extension.SilenceFeature, extension.MinISRFeature, extension.SafeguardsFeature, extension.DisksRackPrefix,
 			extension.UncommittedRack, extension.RollSoftware, extension.RollingSoftware, extension.BackupLogger, extension.MirrorHeader, extension.LocalClient),
-		"tags": tagsOf(extension.MissedBrokers, extension.DiskHealth, extension.MigrationStatus, extension.DamagedOffsets, extension.BytesToCopy,
-			extension.ImpairedDir, extension.FullDir, extension.Safeguards, extension.SkipLost, extension.ReviveDir, extension.KeptTopics,
-			extension.Undelete, extension.KeptOutcome, extension.CompactedLog, extension.SameLog, extension.StandbyQuery, extension.StandbyCommand),
+		"tags": tagsOf(extension.MissedBrokers, extension.DiskHealth, calls.MigrationStatus, extension.DamagedOffsets, extension.BytesToCopy,
+			extension.ImpairedDir, extension.FullDir, extension.Safeguards, calls.SkipLost, calls.ReviveDir, calls.KeptTopics,
+			calls.Undelete, calls.KeptOutcome, extension.CompactedLog, extension.SameLog, calls.Standby, calls.StandbyCommand),
 		"incomplete directory": extension.IncompleteDir(300).String(),
 		"files": words(logfile.SegmentListFile, logfile.KeptFile, logfile.TieredFile, logfile.LostEpochsFile, logfile.CopyDir, logfile.AsideSuffix,
 			storage.DivergedSuffix, storage.ScrubFile, disk.ReserveFile, disk.ProbeFile),
@@ -182,23 +184,23 @@ func names() map[string]string {
 			storage.IsMissingMark("00000000000000000005.missing-segment.deleted")),
 		"names since 0.5.0": words(pair.Restoring, pair.Cut, standby.AskLogs, hints.NoteKey, extension.HintsFeature, extension.ConsoleClient,
 			extension.RankedDir, logfile.ResumeFile, pair.MarkerTimeUnknown, pair.MarkerTimeOfDecision, pair.MarkerTimeOfAppend),
-		"tags since 0.5.0": tagsOf(extension.LogEnds, extension.RemoteFindings, extension.Overloads, extension.AcceptLoss, extension.ResumeTiered,
+		"tags since 0.5.0": tagsOf(extension.LogEnds, extension.RemoteFindings, extension.Overloads, calls.AcceptLoss, calls.ResumeTiered,
 			extension.ListedAborts, reserved(18521), extension.LogEpoch, extension.RestoreBatches, extension.UnreachedVoters, extension.DecisionTime),
 		"marks since 0.5.0": words(storage.IsMissingMark("00000000000000000005.missing-tail.deleted"),
 			storage.IsMissingMark("00000000000000000005.missing-waived.deleted")),
-		"tags since 0.6.0": tagsOf(extension.ISRChanges, extension.MemoryShortage, extension.ConversionWaits, extension.Clients, extension.Timeline,
-			extension.History, extension.LastDecision, extension.GroupLag, extension.LagFacts, extension.LostLog),
+		"tags since 0.6.0": tagsOf(calls.ISRChanges, extension.MemoryShortage, extension.ConversionWaits, calls.Clients, calls.Timeline,
+			calls.History, extension.LastDecision, calls.GroupLag, calls.LagFacts, extension.LostLog),
 		"minimum since 0.6.0": words(extension.FileMinISRFeature, extension.FileFactorFeature, tagsOf(extension.IgnoredMinISR), safeguard.MinISRNote,
 			safeguard.ByNobody.Note(1), safeguard.ByFiles.Note(2), safeguard.ByCommand.Note(3)),
 		"lists since 0.6.0":     words(standby.IncompleteList, pair.Deletions, pair.KeptCuts),
 		"border since 0.6.0":    words(logfile.BorderFile, tagsOf(extension.LogBorder, extension.FetchBorder)),
-		"stores since 0.7.0":    tagsOf(extension.RefusedStores),
+		"stores since 0.7.0":    tagsOf(calls.RefusedStores),
 		"headers since 0.7.0":   words(logfile.HeaderIndexSuffix),
 		"epochs since 0.6.0":    tagsOf(extension.GapEpochs),
 		"stops since 0.6.0":     tagsOf(extension.CleanStopExcept),
 		"marks since 0.6.0":     words(strings.HasSuffix(".first-copy-from-3.deleted", logfile.DeletedSuffix), storage.EarlierCopyInfix), // a start removes the first
 		"deletions since 0.7.0": words(logfile.DeletionsFile, tagsOf(extension.FetchDeletions)),
-		"tiers since 0.6.0":     words(safeguard.AcceptedLossNote, tagsOf(extension.SkipRemote, extension.AdoptTiered)),
+		"tiers since 0.6.0":     words(safeguard.AcceptedLossNote, tagsOf(calls.SkipRemote, calls.AdoptTiered)),
 		"facts about positions": words(positions.Resource.Name, positions.LostEndKeys, positions.AdditionKeys, positions.NewestKey,
 			tagsOf(extension.ReportedEnd, extension.LeadersEnd, extension.MovedBack, extension.KnownFacts, extension.CommitExpiry)),
 		"durable crash":   words(logfile.RunFile, tagsOf(extension.CrashExcept)),
@@ -210,7 +212,7 @@ func names() map[string]string {
 			logfile.EarlyAcksFile, storage.EarlyAcksInfix, loss.AcksOne),
 		"tail after a crash": storage.CrashInfix,
 		"unsaved tail":       tagsOf(extension.UnsavedTail),
-		"losses": words(loss.File, tagsOf(extension.Losses, extension.AcknowledgeLoss),
+		"losses": words(ledger.File, tagsOf(extension.Losses, calls.AcknowledgeLoss),
 			loss.Missing, loss.Torn, loss.Differs, loss.SyncedEnd, loss.Unsynced, loss.Truncated, loss.NotCopied, loss.Unlisted),
 		"end of a log":        hex.EncodeToString(logEnd.AppendTo(nil)),
 		"mirror's position":   hex.EncodeToString(position.Record(nil).Extra),

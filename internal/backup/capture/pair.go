@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/client/describe"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/standby"
 )
@@ -77,9 +79,9 @@ func succeeds(s pair.State, predecessor string, term int64) bool {
 
 // pairState returns the zero state for a cluster that can't be in a pair.
 func (s *source) pairState(v *view) (pair.State, error) {
-	a, err := standby.AnswerOf(s.net.Request(v.brokers[0].Address, standby.Query{Kind: standby.AskStatus}.Request(), requestTimeout))
+	a, err := calls.Standby.Answer(s.net.Request(v.brokers[0].Address, calls.Standby.Request(standby.Query{Kind: standby.AskStatus}), requestTimeout))
 	switch {
-	case errors.Is(err, standby.ErrUnsupported):
+	case errors.Is(err, extension.ErrUnsupported):
 		return pair.State{}, nil
 	case errors.Is(err, describe.ErrDenied):
 		return pair.State{}, fmt.Errorf("the store has the backup of another cluster than %s: %w, or give the login Describe on the cluster if a standby has taken over", v.cluster, errOtherCluster)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/standby"
@@ -31,7 +31,7 @@ func (n *pairNetwork) Request(address string, req kmsg.Request, timeout time.Dur
 		resp.ClusterID = &cluster
 	case *kmsg.DescribeClusterResponse:
 		resp.UnknownTags = kmsg.Tags{}
-		extension.StandbyQuery.SetJSON(&resp.UnknownTags, standby.Answer{ClusterID: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{PairID: kafka.UUID{byte(n.pairing.Load())}, PeerClusterID: peer}}})
+		calls.Standby.Field.SetJSON(&resp.UnknownTags, standby.Answer{ClusterID: cluster, State: pair.State{Role: pair.Primary, Term: term, Link: pair.Link{PairID: kafka.UUID{byte(n.pairing.Load())}, PeerClusterID: peer}}})
 	}
 	return resp, err
 }

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -86,7 +86,7 @@ func (t *Target) refresh() error {
 
 func (t *Target) ask(address string, kind standby.Kind, q standby.RestoreQuery, timeout time.Duration) (*standby.Answer, error) {
 	q.TargetClusterID = t.Cluster
-	a, err := standby.RestoreAnswerOf(t.o.Network.Request(address, standby.Query{Kind: kind, Restore: q}.Request(), timeout))
+	a, err := standby.ForRestore(calls.Standby.Answer(t.o.Network.Request(address, calls.Standby.Request(standby.Query{Kind: kind, Restore: q}), timeout)))
 	if err != nil {
 		return nil, fmt.Errorf("the broker at %s: %w", address, err)
 	}
@@ -109,7 +109,7 @@ type final struct{ error }
 func (f final) Unwrap() error { return f.error }
 
 func isFinal(err error) bool {
-	return errors.As(err, new(final)) || errors.Is(err, describe.ErrDenied) || strings.HasSuffix(err.Error(), standby.ErrCannotRestore.Error())
+	return errors.As(err, new(final)) || errors.Is(err, describe.ErrDenied) || errors.Is(err, standby.ErrCannotRestore)
 }
 
 // explain tells the operator of an obstacle that lasts, once a minute.

@@ -10,8 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/client/describe"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/standby"
 )
@@ -109,9 +111,9 @@ func (r *reading) highwaterCatalog() error {
 	if may(r.cluster, kmsg.ACLOperationDescribe) && !may(r.cluster, kmsg.ACLOperationClusterAction) {
 		return nil // each refusal would be in the source's audit log
 	}
-	resp := describe.Call[kmsg.Response](r.first, standby.Query{Kind: standby.AskCatalog}.Request())
-	answer, err := standby.AnswerOf(resp, nil)
-	if errors.Is(err, standby.ErrUnsupported) || errors.Is(err, describe.ErrDenied) {
+	resp := describe.Call[kmsg.Response](r.first, calls.Standby.Request(standby.Query{Kind: standby.AskCatalog}))
+	answer, err := calls.Standby.Answer(resp, nil)
+	if errors.Is(err, extension.ErrUnsupported) || errors.Is(err, describe.ErrDenied) {
 		return nil
 	}
 	if err != nil || answer.Catalog == nil {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
@@ -43,17 +43,14 @@ func (u *uncleanElection) acceptLosses() error {
 }
 
 func (u *uncleanElection) askToAccept(id kafka.BrokerID, losses []repair.AcceptedLoss) {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.AcceptLoss.SetJSON(&req.UnknownTags, losses)
 	ctx, cancel := context.WithTimeout(u.links.Admin.Context, uncleanPatience)
 	defer cancel()
-	resp, err := u.sender(id)(ctx, req)
+	resp, err := u.sender(id)(ctx, calls.AcceptLoss.Request(losses))
 	if err != nil {
 		u.e.Errorf("Broker %d did not answer, so its offline replicas may be left out of the election: %v", id, err)
 		return
 	}
-	var accepted []repair.AcceptedLoss
-	extension.AcceptLoss.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &accepted)
+	accepted, _ := calls.AcceptLoss.Answer(resp, nil) // the election reports a denial, and Kafka needs no call
 	for _, a := range accepted {
 		tp := kafka.TopicPartition{Topic: a.Topic, Partition: a.Partition}
 		u.accepted[tp] = append(u.accepted[tp], int32(id))

@@ -7,10 +7,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/isrchanges"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // isrAnswerTime is how long a frozen broker can delay the output.
@@ -25,15 +25,9 @@ type isrBrokers struct {
 	next  kafka.Offset
 }
 
-func isrChangesRequest(from kafka.Offset) *kmsg.DescribeClusterRequest {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.ISRChanges.SetJSON(&req.UnknownTags, isrchanges.Query{From: from})
-	return req
-}
-
 // connect returns a bootstrap server's page, or nil if that server keeps no changes.
 func (b *isrBrokers) connect() (*isrchanges.Page, error) {
-	resp, err := b.links.Admin.Any("describeCluster", isrChangesRequest(b.next))
+	resp, err := b.links.Admin.Any("describeCluster", calls.ISRChanges.Request(isrchanges.Query{From: b.next}))
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +42,8 @@ func (b *isrBrokers) pageOf(resp *kmsg.DescribeClusterResponse) *isrchanges.Page
 		b.addrs = append(b.addrs, client.JoinAddress(n.Host, n.Port))
 	}
 	slices.Sort(b.addrs)
-	var page isrchanges.Page
-	if len(b.addrs) == 0 || !extension.ISRChanges.GetJSON(&resp.UnknownTags, &page) {
+	page, err := calls.ISRChanges.Answer(resp, nil)
+	if len(b.addrs) == 0 || err != nil {
 		return nil
 	}
 	return &page
@@ -71,7 +65,7 @@ func (b *isrBrokers) ask(addr string) (*isrchanges.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := b.links.AskWithin(link, isrChangesRequest(b.next), isrAnswerTime)
+	resp, err := b.links.AskWithin(link, calls.ISRChanges.Request(isrchanges.Query{From: b.next}), isrAnswerTime)
 	if err != nil {
 		return nil, err
 	}

@@ -6,11 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
@@ -123,18 +121,9 @@ func (m *maintenance) acknowledge(view *clusterview.View, losses []clusterview.L
 }
 
 func (m *maintenance) acknowledgeOn(broker *clusterview.Report, entries []loss.Loss) error {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.AcknowledgeLoss.SetJSON(&req.UnknownTags, loss.Acknowledgement{Losses: entries})
-	resp, err := m.AskOnce(broker.Link, req)
-	if err != nil {
+	switch done, err := calls.AcknowledgeLoss.Ask(m.Over(broker.Link), loss.Acknowledgement{Losses: entries}); {
+	case err != nil:
 		return err
-	}
-	var done loss.Acknowledgement
-	switch known := extension.AcknowledgeLoss.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &done); {
-	case !known:
-		return errors.New("it doesn't know this command")
-	case done.Error != "":
-		return errors.New(done.Error)
 	case len(done.Losses) < len(entries):
 		return errors.New("a loss has grown, expired or been acknowledged in the meantime; run highwater doctor again")
 	}

@@ -40,9 +40,9 @@ func TestAcknowledgeLossWithACLs(t *testing.T) {
 			t.Errorf("after %s:\n%s", args, out)
 		}
 	}
-	expect("ops", "--all --yes", "needs the operation Alter", 4)
+	expect("ops", "--all --yes", "needs Alter", 4)
 	allow("Describe")
-	expect("ops", "--all --yes", "broker 1: the user needs the operation Alter", 4)
+	expect("ops", "--all --yes", "broker 1: the user needs Alter", 4)
 	allow("Alter")
 	expect("ops", "--all --partition 0 --yes", "either --all, or", 4)
 	expect("ops", "--topic a --partition 0 --offsets 0-99 --yes", "No broker reports such a loss", 4)

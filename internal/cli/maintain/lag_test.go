@@ -8,10 +8,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/testkit/wait"
@@ -118,7 +121,7 @@ func TestLagObeysACLs(t *testing.T) {
 		t.Error(out)
 	}
 	ops := lagClient(v.Node, kgo.SASL(plain.Auth{User: "ops", Pass: "p"}.AsMechanism()))
-	resp, err := extension.NewLagRequest(extension.LagFacts, struct{}{}).RequestWith(t.Context(), ops.SeedBrokers()[0])
+	resp, err := calls.LagFacts.Request(new(lag.Question)).(*kmsg.ListGroupsRequest).RequestWith(t.Context(), ops.SeedBrokers()[0])
 	if err != nil || resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("a broker's question from a user: %+v, %v", resp, err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
@@ -17,7 +18,7 @@ import (
 
 // pairStatus returns what highwater standby status shows.
 func (m *maintenance) pairStatus(details bool) (*standby.Answer, error) {
-	return standby.AnswerOf(m.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus, WithDetails: details}.Request()))
+	return calls.Standby.Answer(m.Admin.Any("describeCluster", calls.Standby.Request(standby.Query{Kind: standby.AskStatus, WithDetails: details})))
 }
 
 // connectToPrimary is connect, but refuses a standby. Kafka has no role, and a user may not be

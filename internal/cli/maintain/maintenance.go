@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
@@ -326,4 +327,12 @@ func (m *maintenance) view(aboutVoters bool) (*clusterView, error) {
 		m.Env.Flush()
 	})
 	return &clusterView{v}, err
+}
+
+// ofController names the node in the error of a call that a broker has forwarded.
+func ofController(err error) error {
+	if errors.Is(err, extension.ErrUnsupported) {
+		return fmt.Errorf("the active controller: %w", err)
+	}
+	return err
 }

@@ -11,8 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
@@ -57,13 +59,14 @@ func reviveDirCommand(m *maintenance) error {
 	m.Env.Stoppable()
 	m.reported, m.resume = time.Now(), "The broker may go on. Repeat the command to see the result."
 	err = m.poll(func(time.Duration) (bool, error) {
-		resp, err := m.AskOnce(link, q.Request())
+		resp, err := m.AskOnce(link, calls.ReviveDir.Request(q))
 		if err != nil {
 			return false, fmt.Errorf("broker %d: %w", ids[0], err)
 		}
-		var known bool
-		if state, known = repair.RevivalOf(resp.(*kmsg.AlterReplicaLogDirsResponse)); !known {
-			state.Error = "the broker runs Apache Kafka, and needs a restart for that"
+		if state, err = calls.ReviveDir.Answer(resp, nil); errors.Is(err, extension.ErrUnsupported) {
+			state.Error = err.Error() + ", and needs a restart for that"
+		} else if err != nil {
+			state.Error = err.Error()
 		}
 		q.Poll = true
 		if state.Step != "" {

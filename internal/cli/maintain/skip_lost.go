@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -223,7 +224,7 @@ func (m *maintenance) parseOffsets(offsets *tool.Option) (_, _ kafka.Offset, _ e
 }
 
 func hasUnknownOutcome(d clusterview.Damage) bool {
-	return strings.Contains(d.Why, repair.UnknownOutcome)
+	return d.Has(repair.OutcomeUnknown)
 }
 
 func lostWithin(s repair.Skip, f repair.Finding, _ bool) bool {
@@ -255,20 +256,9 @@ func damageAt(view *clusterView, s repair.Skip, wanted findingFilter) map[kafka.
 }
 
 func (m *maintenance) allowSkip(broker *clusterview.Report, s repair.Skip) error {
-	r, err := m.AskOnce(broker.Link, s.Request())
-	if err != nil {
-		return err
-	}
-	topics := r.(*kmsg.AlterReplicaLogDirsResponse).Topics
-	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		return errors.New("it doesn't know this command")
-	}
-	switch code := topics[0].Partitions[0].ErrorCode; code {
-	case kerr.OffsetOutOfRange.Code: // they are no longer lost there, as after another broker's marker
+	_, err := calls.SkipLost.Ask(m.Over(broker.Link), s)
+	if errors.Is(err, kerr.OffsetOutOfRange) { // they are no longer lost there, as after another broker's marker
 		return nil
-	case kerr.ClusterAuthorizationFailed.Code:
-		return errors.New("the user needs the operation Alter on the cluster")
-	default:
-		return kerr.ForCode(code)
 	}
+	return err
 }

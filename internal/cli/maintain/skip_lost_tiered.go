@@ -8,11 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
@@ -114,18 +112,9 @@ func (m *maintenance) askLoss(view *clusterView, broker kafka.BrokerID, q tiered
 	if report == nil {
 		return loss, fmt.Errorf("broker %d doesn't answer", broker)
 	}
-	err := m.poll(func(waited time.Duration) (bool, error) {
-		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-		extension.SkipRemote.SetJSON(&req.UnknownTags, q)
-		resp, err := m.AskOnce(report.Link, req)
-		loss = tieredmsg.Loss{}
-		switch {
-		case err != nil:
-		case !extension.SkipRemote.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &loss):
-			err = errOtherSoftware
-		case loss.Error != "":
-			err = errors.New(loss.Error)
-		case loss.Pending && waited > skipTimeout:
+	err := m.poll(func(waited time.Duration) (_ bool, err error) {
+		loss, err = calls.SkipRemote.Ask(m.Over(report.Link), q)
+		if loss.Pending && waited > skipTimeout {
 			err = errors.New("its store doesn't answer")
 		}
 		return !loss.Pending, err

@@ -11,8 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/standby"
 )
@@ -175,11 +177,11 @@ func (t *standbyTool) checkOneCluster() error {
 // ask asks one broker, and repeats a query that has met a change of the state.
 func (t *standbyTool) ask(q standby.Query) (a *standby.Answer, _ error) {
 	failed := t.poll(func(waited time.Duration) (_ bool, err error) {
-		a, err = standby.AnswerOf(t.AskOnce(t.Admin.BootstrapNodes()[t.seed], q.Request()))
+		a, err = calls.Standby.Answer(t.AskOnce(t.Admin.BootstrapNodes()[t.seed], calls.Standby.Request(q)))
 		switch {
-		case errors.Is(err, standby.ErrUnsupported):
+		case errors.Is(err, extension.ErrUnsupported):
 			return false, fmt.Errorf("the broker of --bootstrap-server: %w", err)
-		case err != nil && strings.HasSuffix(err.Error(), standby.ErrChanged.Error()) && waited < standbyPatience:
+		case errors.Is(err, standby.ErrChanged) && waited < standbyPatience:
 			return false, nil
 		}
 		return true, err

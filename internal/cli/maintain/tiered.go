@@ -12,10 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/tiered"
@@ -284,8 +286,8 @@ func (t *tieredTool) askIfRestored() error {
 	if t.ownPrefix || !slices.ContainsFunc(slices.Collect(maps.Values(t.stored)), t.mayBeOriginals) {
 		return nil
 	}
-	a, err := standby.AnswerOf(t.Admin.Any("describeCluster", standby.Query{Kind: standby.AskStatus}.Request()))
-	if errors.Is(err, standby.ErrUnsupported) {
+	a, err := calls.Standby.Answer(t.Admin.Any("describeCluster", calls.Standby.Request(standby.Query{Kind: standby.AskStatus})))
+	if errors.Is(err, extension.ErrUnsupported) {
 		return nil
 	}
 	if errors.Is(err, describe.ErrDenied) && t.readOnly {

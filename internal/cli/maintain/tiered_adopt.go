@@ -14,11 +14,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/tiered/remote"
@@ -237,20 +236,9 @@ func (a *adopter) describeLog(log *tiered.UploadedLog, seal *remote.Seal) {
 }
 
 func (a *adopter) create(validateOnly bool) error {
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	a.ValidateOnly = validateOnly
-	extension.AdoptTiered.SetJSON(&req.UnknownTags, a.Adoption)
-	r, err := a.Admin.Controller("adopt", req)
-	if err != nil {
-		return err
-	}
-	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
-	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return clusterview.NeedsACL("Alter", err)
-	} else if !extension.AdoptTiered.IsSet(&resp.UnknownTags) {
-		return fmt.Errorf("the active controller: %w", errOtherSoftware)
-	}
-	return nil
+	_, err := calls.AdoptTiered.Answer(a.Admin.Controller("adopt", calls.AdoptTiered.Request(a.Adoption)))
+	return ofController(err)
 }
 
 // restore runs rebuild and resume for the new topic. The operator has confirmed both.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -188,7 +189,7 @@ func (t *tieredTool) isHeld(p *tieredPartition, end kafka.Offset) (bool, error) 
 		return false, nil
 	}
 	a, err := t.ask(p.state.Leader, p, nil)
-	if errors.Is(err, errOtherSoftware) { // it holds nothing
+	if errors.Is(err, extension.ErrUnsupported) { // it holds nothing
 		return false, nil
 	} else if err != nil {
 		return false, fmt.Errorf("ask broker %d whether it takes writes: %w", p.state.Leader, err)
@@ -356,13 +357,11 @@ func (r *resumer) elect(p *tieredPartition) error {
 	return kerr.ForCode(result.ErrorCode)
 }
 
-var errOtherSoftware = errors.New("it runs Kafka")
-
 // checkNoKafka is for a partition that may get an empty leader. If that runs Kafka, it deletes all
 // listed segments of earlier leader epochs.
 func (t *tieredTool) checkNoKafka(p *tieredPartition) error {
 	for _, id := range p.state.Replicas {
-		if _, err := t.ask(id, p, nil); errors.Is(err, errOtherSoftware) {
+		if _, err := t.ask(id, p, nil); errors.Is(err, extension.ErrUnsupported) {
 			return fmt.Errorf("broker %d runs Kafka, and may delete the segments if it leads with an empty log; stop it, or run Highwater there", id)
 		}
 	}
@@ -374,16 +373,6 @@ func (t *tieredTool) ask(broker int32, p *tieredPartition, after *tieredmsg.Resu
 	if !t.running[broker] && broker != p.state.Leader {
 		return a, errors.New("it isn't running")
 	}
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.ResumeTiered.SetJSON(&req.UnknownTags, tieredmsg.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after})
-	resp, err := t.Admin.Broker("alterReplicaLogDirs", broker, t.Admin.Timeout, req)
-	switch {
-	case err != nil:
-		return a, err
-	case !extension.ResumeTiered.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &a):
-		return a, errOtherSoftware
-	case a.Error != "":
-		return a, errors.New(a.Error)
-	}
-	return a, nil
+	q := tieredmsg.Resume{TopicID: p.TopicID, Partition: p.Index, LeaderEpoch: kafka.LeaderEpoch(p.state.LeaderEpoch), After: after}
+	return calls.ResumeTiered.Answer(t.Admin.Broker("alterReplicaLogDirs", broker, t.Admin.Timeout, calls.ResumeTiered.Request(q)))
 }

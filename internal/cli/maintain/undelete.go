@@ -8,11 +8,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/metadata/undeleteplan"
@@ -109,11 +109,11 @@ func (u *undeleter) read(name string) error {
 		u.silent = nil
 		for _, b := range c.Brokers {
 			r, err := u.report(b, name)
-			if errors.Is(err, undelete.ErrDenied) {
+			if errors.Is(err, calls.ErrDenied) {
 				return false, err
 			} else if err != nil {
 				u.silent = append(u.silent, fmt.Sprintf("broker %d: %v", b.NodeID, err))
-				settled = settled && (b.IsFenced || errors.Is(err, undelete.ErrUnsupported))
+				settled = settled && (b.IsFenced || errors.Is(err, extension.ErrUnsupported))
 			} else {
 				reports = append(reports, r)
 			}
@@ -131,11 +131,7 @@ func (u *undeleter) report(b kmsg.DescribeClusterResponseBroker, name string) (u
 	if b.IsFenced {
 		return undelete.Report{}, errors.New("it is down")
 	}
-	resp, err := u.ask(b.Host, b.Port, undelete.Query{Name: name}.Request())
-	if err != nil {
-		return undelete.Report{}, err
-	}
-	return undelete.ReportOf(resp)
+	return calls.KeptTopics.Answer(u.ask(b.Host, b.Port, calls.KeptTopics.Request(undelete.Query{Name: name})))
 }
 
 func (u *undeleter) ask(host string, port int32, req kmsg.Request) (kmsg.Response, error) {
@@ -209,15 +205,8 @@ func (u *undeleter) send(c undelete.Command) error {
 		return err
 	}
 	u.resume = "--list shows whether the topic is still kept. If so, repeat the command."
-	r, err := u.Admin.Controller("undelete", c.Request())
-	if err != nil {
-		return err
-	}
-	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
-	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return clusterview.NeedsACL("Alter", err)
-	} else if extension.Undelete.Get(&resp.UnknownTags) == nil {
-		return fmt.Errorf("the active controller: %w", undelete.ErrUnsupported)
+	if _, err := calls.Undelete.Answer(u.Admin.Controller("undelete", calls.Undelete.Request(c))); err != nil {
+		return ofController(err)
 	}
 	u.resume = ""
 	return nil

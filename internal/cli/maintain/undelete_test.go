@@ -53,7 +53,7 @@ func TestUndeleteWithACLs(t *testing.T) {
 	v.Until("admin", admin.RunTopics, "--create --topic orders", "Created")
 	v.Until("admin", admin.RunACLs, "--add --allow-principal User:shop --operation Read --topic ord --resource-pattern-type prefixed", "Adding")
 	v.Until("admin", admin.RunTopics, "--delete --topic orders", "")
-	v.Until("ops", RunUndelete, "--list", "needs the operation Alter on the cluster")
+	v.Until("ops", RunUndelete, "--list", "needs Alter on the cluster")
 	v.Until("admin", admin.RunACLs, "--add --allow-principal User:ops --operation Alter --cluster", "Adding")
 	v.Until("ops", RunUndelete, "--topic orders --dry-run", "allow User:shop from host *")
 	v.Until("ops", RunUndelete, "--topic orders --as other --dry-run", "no ACL matches")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -114,23 +115,21 @@ func (c *command) askControllers(addresses *[]peer.Endpoint) (q quorum) {
 }
 
 func (c *command) askController(ctx context.Context, to peer.Endpoint) answer {
-	resp, err := c.controllers.Request(ctx, to, migration.AskStatus())
+	resp, err := c.controllers.Request(ctx, to, calls.MigrationStatus.Request(calls.None{}))
 	if err != nil {
 		return answer{from: to, err: err}
 	}
 	a := answer{from: to, response: resp.(*kmsg.DescribeClusterResponse)}
-	switch status, ok := migration.StatusOf(a.response); {
-	case ok:
+	switch status, err := calls.MigrationStatus.Answer(resp, nil); {
+	case err == nil:
 		a.status = status
 		a.others = c.othersOf(ctx, a)
-	case a.response.ErrorCode == kerr.MismatchedEndpointType.Code:
+	case errors.Is(err, kerr.MismatchedEndpointType):
 		a.err = errors.New("this is a broker; name a controller's listener")
-	case a.response.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
-		a.err = errors.New("the principal needs the permission Alter on the cluster; choose another one with --command-config")
-	case a.response.ErrorCode != 0:
-		a.err = kerr.ForCode(a.response.ErrorCode)
+	case errors.Is(err, calls.ErrDenied):
+		a.err = fmt.Errorf("%w; choose another one with --command-config", err)
 	default:
-		a.err = errors.New("this is no controller of Highwater")
+		a.err = err
 	}
 	return a
 }

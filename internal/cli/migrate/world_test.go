@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
@@ -213,8 +214,7 @@ func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request)
 			resp = &kmsg.DescribeClusterResponse{ErrorCode: kerr.UnsupportedVersion.Code}
 		}
 		s.Controller = kafka.BrokerID(3000 + i)
-		migration.AnswerStatus(req, resp, func() migration.Status { return s })
-		return resp, nil
+		return calls.MigrationStatus.AddAnswer(resp, s), nil
 	}
 	b := c.brokers[i]
 	switch {

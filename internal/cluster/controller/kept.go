@@ -8,11 +8,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -144,48 +144,39 @@ func (k *keeper) entry(d undelete.Deletion) (undelete.Topic, bool) {
 	return t, ok && t.Epoch == d.Epoch && !t.Restoring
 }
 
-// handle handles the requests that carry a message of package undelete.
-func (k *keeper) handle(x *Context, req kmsg.Request) (res Result, ok bool) {
-	switch q := req.(type) {
-	case *kmsg.AlterPartitionAssignmentsRequest:
-		var command undelete.Command
-		ok = extension.Undelete.GetJSON(&q.UnknownTags, &command)
-		if ok {
-			resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+// handle handles the calls that carry a message of package undelete.
+func (k *keeper) handle(x *Context, req kmsg.Request) (Result, bool) {
+	var res Result
+	resp, ok := calls.Undelete.Serve(req, calls.Listener{}, func(command undelete.Command, reply calls.Reply[calls.Done]) kmsg.Response {
+		var err error
+		res, err = k.undelete(x, command)
+		return reply(calls.Done{}, err)
+	})
+	if !ok {
+		resp, ok = calls.KeptOutcome.Serve(req, calls.Listener{}, func(e undelete.Ending, reply calls.Reply[calls.Code]) kmsg.Response {
 			var err error
-			res, err = k.undelete(x, command)
-			setError(&resp.ErrorCode, &resp.ErrorMessage, err)
-			extension.Undelete.Set(&resp.UnknownTags, []byte{1})
-			res.Response = resp
-		}
-	case *kmsg.AlterPartitionRequest:
-		if len(q.Topics) > 0 {
-			break
-		}
-		var e undelete.Ending
-		ok = extension.KeptOutcome.GetJSON(&q.UnknownTags, &e)
-		if ok {
 			e.Time = x.Now.UnixMilli()
-			res = k.saveOutcome(q, e)
-		}
+			res.Records, err = k.saveOutcome(e)
+			return reply(calls.Code{}, err)
+		})
 	}
+	res.Response = resp
 	return res, ok
 }
 
 // saveOutcome refuses a coordinator whose metadata is outdated. It tries again, and then finds the
 // leaders of a restored topic.
-func (k *keeper) saveOutcome(req kmsg.Request, e undelete.Ending) Result {
-	var records []Record
+func (k *keeper) saveOutcome(e undelete.Ending) (records []Record, _ error) {
 	for _, d := range e.Topics {
 		t, ok := k.entry(d)
 		if !ok {
-			return Result{Response: schema.ErrorResponse(req, kerr.LeaderNotAvailable)}
+			return nil, kerr.LeaderNotAvailable
 		}
 		if r := t.Ended(k.c.Image(), e.Outcome); r != nil {
 			records = appendConfigs(records, r)
 		}
 	}
-	return Result{Records: records, Response: req.ResponseKind()}
+	return records, nil
 }
 
 func (k *keeper) undelete(x *Context, command undelete.Command) (Result, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -35,7 +36,7 @@ func TestImpossibleSources(t *testing.T) {
 	f := func(s undelete.Source, restored bool) {
 		t.Helper()
 		k, entry := withKeptTopic(t)
-		k.do(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{s}}.Request())
+		k.do(calls.Undelete.Request(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{s}}))
 		if got := k.c.Image().Topic("t") != nil; got != restored {
 			t.Errorf("%+v: restored is %t", s, got)
 		}
@@ -130,7 +131,7 @@ func TestKeptTopicOutlivesItsConfig(t *testing.T) {
 func TestNoRestorationAsInternalTopic(t *testing.T) {
 	const name = "__consumer_offsets"
 	k, entry := withKeptTopic(t)
-	k.do(undelete.Command{Deletion: entry.Deletion(), Name: name, Sources: []undelete.Source{{Broker: 1}}}.Request())
+	k.do(calls.Undelete.Request(undelete.Command{Deletion: entry.Deletion(), Name: name, Sources: []undelete.Source{{Broker: 1}}}))
 	if k.c.Image().Topic(name) != nil {
 		t.Error("it was restored")
 	}
@@ -140,7 +141,7 @@ func TestNoRestorationAsInternalTopic(t *testing.T) {
 func TestAgeEndsNoTransaction(t *testing.T) {
 	k, entry := withKeptTopic(t)
 	k.now = k.now.Add(2 * k.c.opt.Config.TransactionMaxTimeout())
-	k.do(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{{Broker: 1}}}.Request())
+	k.do(calls.Undelete.Request(undelete.Command{Deletion: entry.Deletion(), Name: "t", Sources: []undelete.Source{{Broker: 1}}}))
 	if got, ok := undelete.Get(k.c.Image(), entry.ID); !ok || !got.Restoring || got.Untracked {
 		t.Errorf("after a late restoration, the entry is %+v", got)
 	}
@@ -156,7 +157,7 @@ func TestRestorationOfTieredTopic(t *testing.T) {
 		k.do(&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}})
 		k.apply(Result{Records: appendConfigs(nil, pair.State{Role: role}.Record())})
 		command := undelete.Command{Deletion: undelete.Named(k.c.Image(), "t")[0].Deletion(), Name: "t", Sources: []undelete.Source{{Broker: 1}}}
-		resp := k.do(command.Request()).(*kmsg.AlterPartitionAssignmentsResponse)
+		resp := k.do(calls.Undelete.Request(command)).(*kmsg.AlterPartitionAssignmentsResponse)
 		if k.c.Image().Topic("t") != nil {
 			t.Errorf("with the role %q, it was restored", role)
 		} else if !strings.Contains(*resp.ErrorMessage, want) {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -41,31 +41,30 @@ func (p *pairing) handle(x *Context, req kmsg.Request) (Result, bool) {
 	if err := p.screen(req); err != nil {
 		return Result{Response: schema.ErrorResponse(req, err)}, true
 	}
-	q, ok := req.(*kmsg.AlterPartitionRequest)
-	if !ok || len(q.Topics) > 0 {
-		return Result{}, false
-	}
-	var command standby.Command
-	if !extension.StandbyCommand.GetJSON(&q.UnknownTags, &command) {
-		return Result{}, false
-	}
 	var res Result
-	outcome := standby.Outcome{State: *p.state()}
+	resp, ok := calls.StandbyCommand.Serve(req, calls.Listener{}, func(command standby.Command, reply calls.Reply[standby.Outcome]) kmsg.Response {
+		var outcome standby.Outcome
+		res, outcome = p.obey(x, command)
+		return reply(outcome, nil)
+	})
+	res.Response = resp
+	return res, ok
+}
+
+func (p *pairing) obey(x *Context, command standby.Command) (res Result, outcome standby.Outcome) {
+	outcome.State = *p.state()
 	if command.Restore != nil {
 		command, outcome.Sender = *command.Restore, &standby.Login{Principal: x.Principal}
 	}
 	if command.State != nil {
 		var err error
 		if res, err = p.run(x, &command); err != nil {
-			res, outcome.Error = Result{}, err.Error()
+			res, outcome.Error, outcome.Code = Result{}, err.Error(), standby.CodeOf(err)
 		} else {
 			outcome.State = *command.State
 		}
 	}
-	resp := q.ResponseKind().(*kmsg.AlterPartitionResponse)
-	extension.StandbyCommand.SetJSON(&resp.UnknownTags, outcome)
-	res.Response = resp
-	return res, true
+	return res, outcome
 }
 
 // epochShift makes a broker's epoch the offset of its registration, and not that of the records
@@ -133,7 +132,7 @@ func (p *pairing) screen(req kmsg.Request) error {
 		}
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		var command undelete.Command
-		if !s.Role.Serves() && extension.Undelete.GetJSON(&q.UnknownTags, &command) && !command.Purge {
+		if !s.Role.Serves() && calls.Undelete.Field.GetJSON(&q.UnknownTags, &command) && !command.Purge {
 			return kerr.InvalidRequest.With("Only a primary can restore a topic. Run highwater standby switch first.")
 		}
 	}

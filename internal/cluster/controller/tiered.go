@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -104,17 +104,19 @@ func outdatedLossNotes(img *metadata.Image) (records []Record) {
 }
 
 // handleAdoption handles the request of highwater tiered adopt.
-func (c *Controller) handleAdoption(x *Context, req kmsg.Request) (_ Result, ok bool) {
-	var a safeguard.Adoption
-	q, ok := req.(*kmsg.AlterPartitionAssignmentsRequest)
-	if !ok || !extension.AdoptTiered.GetJSON(&q.UnknownTags, &a) {
+func (c *Controller) handleAdoption(x *Context, req kmsg.Request) (Result, bool) {
+	var records []Record
+	var validateOnly bool
+	resp, ok := calls.AdoptTiered.Serve(req, calls.Listener{}, func(a safeguard.Adoption, reply calls.Reply[calls.Done]) kmsg.Response {
+		var err error
+		records, err = c.adopt(x, a)
+		validateOnly = a.ValidateOnly
+		return reply(calls.Done{}, err)
+	})
+	if !ok {
 		return Result{}, false
 	}
-	resp := q.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
-	records, err := c.adopt(x, a)
-	setError(&resp.ErrorCode, &resp.ErrorMessage, err)
-	extension.AdoptTiered.Set(&resp.UnknownTags, []byte{1})
-	return together(req, records, resp, a.ValidateOnly), true
+	return together(req, records, resp, validateOnly), true
 }
 
 // adopt sets the retention, because the cluster's default might delete the uploads at once.

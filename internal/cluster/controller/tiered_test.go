@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
@@ -117,7 +117,7 @@ func TestAdoption(t *testing.T) {
 	f := func(a safeguard.Adoption, want int16) {
 		t.Helper()
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-		extension.AdoptTiered.SetJSON(&req.UnknownTags, a)
+		calls.AdoptTiered.Field.SetJSON(&req.UnknownTags, a)
 		res, _ := k.c.Handle(Context{}, req)
 		if got := res.Response.(*kmsg.AlterPartitionAssignmentsResponse).ErrorCode; got != want {
 			t.Fatalf("%+v gives the error %d, want %d", a, got, want)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 )
@@ -24,10 +24,8 @@ func (m *Markers) endGone(image *metadata.Image, t marker) {
 		m.report(t, make([]error, len(t.Partitions)))
 		return
 	}
-	m.opts.Ask(e.Request(), time.Now().Add(m.opts.Timeout), func(resp kmsg.Response, err error) {
-		if err == nil {
-			err = kerr.ForCode(resp.(*kmsg.AlterPartitionResponse).ErrorCode)
-		}
+	m.opts.Ask(calls.KeptOutcome.Request(e), time.Now().Add(m.opts.Timeout), func(resp kmsg.Response, err error) {
+		_, err = calls.KeptOutcome.Answer(resp, err)
 		m.report(t, same(err, len(t.Partitions)))
 	})
 }

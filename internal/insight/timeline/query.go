@@ -2,15 +2,10 @@ package timeline
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/kerr"
 )
 
 // Query asks a node for its events. The answer is a list of Reports.
@@ -18,13 +13,6 @@ type Query struct {
 	From time.Time `json:"from,omitzero"`
 	// Controllers makes a broker add the reports of the quorum's voters.
 	Controllers bool `json:"controllers,omitempty"`
-}
-
-// Request returns the request for q. To Kafka it is a plain DescribeCluster.
-func (q Query) Request() *kmsg.DescribeClusterRequest {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.Timeline.SetJSON(&req.UnknownTags, q)
-	return req
 }
 
 // Source says how much a node knows.
@@ -40,20 +28,12 @@ type Report struct {
 	Events []Event `json:"events,omitempty"`
 }
 
-var errUnsupported = errors.New("it runs Kafka")
-
-// ReportsOf returns the reports in a node's response, its own first. After a failure, there is one
-// report with the error.
-func ReportsOf(node kafka.BrokerID, m kmsg.Response, err error) (reports []Report) {
-	if resp, ok := m.(*kmsg.DescribeClusterResponse); ok && err == nil {
-		if extension.Timeline.GetJSON(&resp.UnknownTags, &reports) && len(reports) > 0 {
-			return reports
-		}
-		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-			err = kerr.ClusterAuthorizationFailed
-		}
+// ReportsOf returns a node's answer. After a failure, there is one report with the error.
+func ReportsOf(node kafka.BrokerID, answer []Report, err error) []Report {
+	if err != nil {
+		return []Report{{Source: Source{Node: node, Error: err.Error()}}}
 	}
-	return []Report{{Source: Source{Node: node, Error: cmp.Or(err, errUnsupported).Error()}}}
+	return answer
 }
 
 // Timeline is what the nodes know together.

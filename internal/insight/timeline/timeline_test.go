@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -152,9 +153,9 @@ func TestMerge(t *testing.T) {
 	local := Event{Time: at(30), Action: DeleteGroup}
 	broker := Report{Source{Node: 1, Since: at(1)}, []Event{event(2, Event{Action: CreateTopic}, Author{}), elected(3), elected(4), elected(20), local}}
 	controller := Report{Source{Node: 2, Since: at(2)}, []Event{event(2, Event{Action: CreateTopic}, alice), elected(3), local}}
-	got := Merge(slices.Concat(ReportsOf(3, kmsg.NewPtrDescribeClusterResponse(), nil), ReportsOf(2, nil, errUnsupported), []Report{broker, controller, broker}))
+	got := Merge(slices.Concat(ReportsOf(3, nil, extension.ErrUnsupported), ReportsOf(2, nil, extension.ErrUnsupported), []Report{broker, controller, broker}))
 	expect(t, got.Events, "create-topic alice; elect-leader 2 [{t 3 1 2} {t 4 1 2}]; elect-leader 1 [{t 20 1 2}]; delete-group; delete-group")
-	if want := []Source{broker.Source, controller.Source, {Node: 3, Error: errUnsupported.Error()}}; !slices.Equal(got.Sources, want) || !got.Since.Equal(at(2)) {
+	if want := []Source{broker.Source, controller.Source, {Node: 3, Error: extension.ErrUnsupported.Error()}}; !slices.Equal(got.Sources, want) || !got.Since.Equal(at(2)) {
 		t.Errorf("%v since %v", got.Sources, got.Since)
 	}
 }

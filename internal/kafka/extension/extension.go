@@ -3,7 +3,9 @@ package extension
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,7 +19,8 @@ type Field struct {
 	tag uint32
 }
 
-// The tagged fields.
+// The tagged fields that add a fact to one of Kafka's own exchanges. Package calls has those that
+// are requests of our own.
 var (
 	MissedBrokers   = field("BrokerHeartbeat", 18519)
 	DiskHealth      = field("BrokerHeartbeat", 18520)
@@ -27,8 +30,6 @@ var (
 	GiveUpCopies    = field("UnregisterBroker", 18519)
 	CleanStopExcept = field("BrokerRegistration", 18519)
 	CrashExcept     = field("BrokerRegistration", 18520)
-	MigrationStatus = field("DescribeCluster", 18519)
-	ISRChanges      = field("DescribeCluster", 18650)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
 	BytesToCopy     = field("DescribeLogDirs, partition", 18520)
 	RemoteFindings  = field("DescribeLogDirs, partition", 18521)
@@ -45,18 +46,7 @@ var (
 	Traffic         = field("DescribeLogDirs", 18690)
 	Disks           = field("DescribeLogDirs", 18691)
 	Losses          = field("DescribeLogDirs", 18670)
-	Clients         = field("DescribeCluster", 18620)
 	TopicsDigest    = field("Metadata", 18519)
-	SkipLost        = field("AlterReplicaLogDirs", 18519)
-	ReviveDir       = field("AlterReplicaLogDirs", 18583)
-	KeptTopics      = field("AlterReplicaLogDirs", 18584)
-	AcceptLoss      = field("AlterReplicaLogDirs", 18585)
-	ResumeTiered    = field("AlterReplicaLogDirs", 18586)
-	SkipRemote      = field("AlterReplicaLogDirs", 18587)
-	AcknowledgeLoss = field("AlterReplicaLogDirs", 18670)
-	Undelete        = field("AlterPartitionReassignments", 18584)
-	AdoptTiered     = field("AlterPartitionReassignments", 18587)
-	KeptOutcome     = field("AlterPartition", 18584)
 	CompactedLog    = field("ListOffsets, partition", 18519)
 	ListedAborts    = field("ListOffsets, partition", 18520)
 	LogBorder       = field("ListOffsets, partition", 18522)
@@ -71,17 +61,10 @@ var (
 	MovedBack       = field("ReadShareGroupStateSummary, partition", 18519)
 	KnownFacts      = field("the record OffsetCommitValue", 18519)
 	CommitExpiry    = field("the record OffsetCommitValue", 18520)
-	StandbyQuery    = field("DescribeCluster", 18610)
 	RestoreBatches  = field("DescribeCluster", 18611)
-	Timeline        = field("DescribeCluster", 18640)
-	History         = field("DescribeCluster", 18660)
-	RefusedStores   = field("DescribeCluster", 18690)
 	UnreachedVoters = field("DescribeQuorum, partition", 18519)
-	StandbyCommand  = field("AlterPartition", 18610)
 	DecisionTime    = field("WriteTxnMarkers, marker", 18610)
 	LastDecision    = field("DescribeTransactions", 18519)
-	GroupLag        = field("ListGroups", 18630)
-	LagFacts        = field("ListGroups", 18631)
 	LostLog         = field("Vote, partition", 18519)
 	EmptyLog        = field("Vote, partition", 18520)
 )
@@ -153,6 +136,18 @@ func field(in string, tag uint32) Field {
 	fields = append(fields, Field{in, tag})
 	return Field{in, tag}
 }
+
+// CallField declares the field of a row in package calls.
+func CallField(in string, tag uint32) Field { return Field{in, tag} }
+
+// Facts returns the fields that this package declares.
+func Facts() []Field { return slices.Clone(fields) }
+
+// ErrUnsupported indicates that a node has ignored one of our own requests.
+var ErrUnsupported = errors.New("it runs Kafka or an older release")
+
+// String returns the field's place and tag.
+func (f Field) String() string { return fmt.Sprintf("%s | %d", f.in, f.tag) }
 
 // Tag returns the field's tag, for the codecs of Produce and Fetch.
 func (f Field) Tag() uint32 { return f.tag }

@@ -79,16 +79,17 @@ func (l Loss) Time() time.Time { return time.UnixMilli(l.UnixMilli).UTC() }
 
 // Same reports whether two entries are the same. A later loss of the same offsets is another.
 func (l Loss) Same(o Loss) bool {
-	return l.sameKind(o) && l.First == o.First && l.Last == o.Last && l.UnixMilli == o.UnixMilli
+	return l.SameKind(o) && l.First == o.First && l.Last == o.Last && l.UnixMilli == o.UnixMilli
 }
 
-func (l Loss) sameKind(o Loss) bool {
+// SameKind reports whether two losses have the same partition and cause.
+func (l Loss) SameKind(o Loss) bool {
 	return l.TopicID == o.TopicID && l.Partition == o.Partition && l.Cause == o.Cause
 }
 
-// touches reports whether two losses can be one entry without naming further offsets.
-func (l Loss) touches(o Loss) bool {
-	return l.sameKind(o) && l.First <= o.Last+1 && o.First <= l.Last+1
+// Touches reports whether two losses can be one entry without naming further offsets.
+func (l Loss) Touches(o Loss) bool {
+	return l.SameKind(o) && l.First <= o.Last+1 && o.First <= l.Last+1
 }
 
 // ExpiredAt reports whether retention would have deleted the records of a log with this start
@@ -102,6 +103,10 @@ type Acknowledgement struct {
 	Losses []Loss `json:"losses"`
 	Error  string `json:"error,omitempty"`
 }
+
+// MaxEntries is the number of named losses in a ledger. One Unlisted entry stands for any further
+// ones.
+const MaxEntries = 1000
 
 // MaxAcknowledgementBytes limits a request. MaxEntries losses fit, even with the longest names.
 const MaxAcknowledgementBytes = 500 * (MaxEntries + 1)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/ledger"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/log/producer"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/vfs"
@@ -66,7 +66,7 @@ type Dir struct {
 	saving sync.Mutex
 
 	missing MissingLogs
-	losses  *loss.Ledger
+	losses  *ledger.Ledger
 	boot    bootNote
 
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
@@ -112,7 +112,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	}
 	d := &Dir{
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
-		refused: map[kafka.TopicPartition]error{}, losses: loss.NewLedger(o.FS, path),
+		refused: map[kafka.TopicPartition]error{}, losses: ledger.New(o.FS, path),
 	}
 	d.checkpoints.dir, d.pendingWork.dir, d.syncer.dir, d.kept.dir = d, d, d, d
 	d.space = o.Files.NewSpace(o.FS, path, o.Reserve, d)

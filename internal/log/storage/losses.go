@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/ledger"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/loss"
 )
 
 // Losses returns the records that the directory's logs have given up without a command. The
 // first call of Partitions reads them.
-func (d *Dir) Losses() *loss.Ledger { return d.losses }
+func (d *Dir) Losses() *ledger.Ledger { return d.losses }
 
 // LossesOf describes some offsets of a log for its directory's ledger. It leaves out those below
 // the log start offset. files may still have some of the records.

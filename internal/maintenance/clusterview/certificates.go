@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
@@ -17,7 +18,8 @@ func (s Reader) RefusedStores(v *View) []Notice {
 		if r == nil || !r.Answered {
 			return nil, false
 		}
-		return extension.RefusedStoresOf(s.AskOnce(r.Link, extension.StoresQuery{Controllers: controllers}.Request()))
+		refused, err := calls.RefusedStores.Ask(s.Over(r.Link), extension.StoresQuery{Controllers: controllers})
+		return refused, err == nil
 	}
 	refused, answered := make([][]extension.RefusedStore, len(v.Brokers)), make([]bool, len(v.Brokers))
 	var wg sync.WaitGroup

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // Clients lists who uses a cluster, busiest first.
@@ -45,10 +45,7 @@ func (b ClientSource) Gap() string {
 	return ""
 }
 
-var (
-	errNoClients = errors.New("it runs Kafka")
-	errFenced    = errors.New("it is down or fenced")
-)
+var errFenced = errors.New("it is down or fenced")
 
 // clientsCall is the exchange with one broker. After an error, the broker isn't asked again.
 type clientsCall struct {
@@ -61,24 +58,24 @@ type clientsCall struct {
 // Clients asks the named brokers, or all of them, and sums their answers. A broker that can't
 // answer is no error, but a missing permission is.
 func (s Reader) Clients(q activity.Query, only ...kafka.BrokerID) (*Clients, error) {
-	calls, err := s.clientsCalls(only)
+	brokers, err := s.clientsCalls(only)
 	if err != nil {
 		return nil, err
 	}
 	// Only its coordinator knows a group's members, and they fetch from other brokers too.
 	members := map[activity.Key]bool{}
 	if q.Group != "" {
-		for _, c := range s.askAllClients(calls, activity.Query{Group: q.Group}) {
+		for _, c := range s.askAllClients(brokers, activity.Query{Group: q.Group}) {
 			members[c.Key] = true
 		}
 	}
-	chosen := slices.DeleteFunc(slices.Clone(calls), func(c *clientsCall) bool { return len(only) > 0 && !slices.Contains(only, c.id) })
+	chosen := slices.DeleteFunc(slices.Clone(brokers), func(c *clientsCall) bool { return len(only) > 0 && !slices.Contains(only, c.id) })
 	wide := q
 	wide.Group, wide.Limit = "", 0 // a limit on each broker would falsify the sums
 	found := s.askAllClients(chosen, wide)
 	if q.Group != "" {
 		found = slices.DeleteFunc(found, func(c activity.Client) bool { return !members[c.Key] })
-		chosen = calls // any of them may be the coordinator
+		chosen = brokers // any of them may be the coordinator
 	}
 	found = activity.Merge(found)
 	out := &Clients{Clients: q.Rank(found)}
@@ -96,7 +93,7 @@ func (s Reader) Clients(q activity.Query, only ...kafka.BrokerID) (*Clients, err
 }
 
 // clientsCalls returns a call for each broker, and checks that the required ones exist.
-func (s Reader) clientsCalls(required []kafka.BrokerID) (calls []*clientsCall, _ error) {
+func (s Reader) clientsCalls(required []kafka.BrokerID) (brokers []*clientsCall, _ error) {
 	cluster, err := s.Admin.DescribeCluster(true)
 	if err != nil {
 		return nil, fmt.Errorf("list the brokers: %w", err)
@@ -106,26 +103,26 @@ func (s Reader) clientsCalls(required []kafka.BrokerID) (calls []*clientsCall, _
 		if !n.IsFenced {
 			c.link, c.err = s.LinkTo(client.JoinAddress(n.Host, n.Port))
 		}
-		calls = append(calls, c)
+		brokers = append(brokers, c)
 	}
 	for _, id := range required {
-		if !slices.ContainsFunc(calls, func(c *clientsCall) bool { return c.id == id }) {
+		if !slices.ContainsFunc(brokers, func(c *clientsCall) bool { return c.id == id }) {
 			return nil, fmt.Errorf("the cluster has no broker %d", id)
 		}
 	}
-	return calls, nil
+	return brokers, nil
 }
 
-func (s Reader) askAllClients(calls []*clientsCall, q activity.Query) []activity.Client {
+func (s Reader) askAllClients(brokers []*clientsCall, q activity.Query) []activity.Client {
 	var wg sync.WaitGroup
-	for _, c := range calls {
+	for _, c := range brokers {
 		if c.err == nil {
 			wg.Go(func() { c.report, c.err = s.askClients(c.link, q) })
 		}
 	}
 	wg.Wait()
 	all := []activity.Client{} // not null in JSON
-	for _, c := range calls {
+	for _, c := range brokers {
 		for i := range c.report.Clients {
 			c.report.Clients[i].Brokers = []kafka.BrokerID{c.id}
 		}
@@ -135,25 +132,14 @@ func (s Reader) askAllClients(calls []*clientsCall, q activity.Query) []activity
 }
 
 func (s Reader) askClients(link *kgo.Broker, q activity.Query) (activity.Report, error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.Clients.SetJSON(&req.UnknownTags, q)
-	answer, err := s.AskOnce(link, req)
-	if err != nil {
-		return activity.Report{}, err
-	}
-	return clientsReport(answer.(*kmsg.DescribeClusterResponse))
+	report, err := calls.Clients.Ask(s.Over(link), q)
+	return report, asException(err)
 }
 
-func clientsReport(resp *kmsg.DescribeClusterResponse) (r activity.Report, _ error) {
-	switch err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); {
-	case err == nil:
-	case client.IsException(err, "ClusterAuthorizationException"):
-		return r, NeedsACL("Describe", err)
-	default:
-		return r, err
+// asException gives a call's error code the form that client.Denied knows.
+func asException(err error) error {
+	if e, ok := errors.AsType[*kerr.Error](err); ok {
+		return client.CodeError(e.Code, new(e.Message()))
 	}
-	if !extension.Clients.GetJSON(&resp.UnknownTags, &r) {
-		return activity.Report{}, errNoClients
-	}
-	return r, nil
+	return err
 }

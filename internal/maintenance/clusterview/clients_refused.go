@@ -1,20 +1,17 @@
 package clusterview
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/insight/activity"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // Refusals lists a cluster's recent failed logins and denied operations, the newest first.
@@ -41,26 +38,24 @@ func (r *Refusals) Gaps() (gaps []string) {
 	return gaps
 }
 
-var errNoRefusals = errors.New("it runs Kafka or an older release")
-
 // Refusals asks all brokers, and through one of them the controllers. user may be "". A node that
 // can't answer is no error, but a missing permission is.
 func (s Reader) Refusals(user string) (*Refusals, error) {
-	calls, err := s.clientsCalls(nil)
+	brokers, err := s.clientsCalls(nil)
 	if err != nil {
 		return nil, err
 	}
 	q := activity.Query{Refused: true, User: user, Limit: 1} // the limit is for older releases
-	answers := make([]activity.RefusalReports, len(calls))
+	answers := make([]activity.RefusalReports, len(brokers))
 	var wg sync.WaitGroup
-	for i, c := range calls {
+	for i, c := range brokers {
 		if c.err == nil {
 			wg.Go(func() { answers[i], c.err = s.askRefusals(c, q) })
 		}
 	}
 	wg.Wait()
 	q.Controllers = true
-	for i, c := range calls {
+	for i, c := range brokers {
 		if c.err != nil {
 			continue
 		}
@@ -70,7 +65,7 @@ func (s Reader) Refusals(user string) (*Refusals, error) {
 		}
 	}
 	out, byNode := &Refusals{}, map[kafka.BrokerID]activity.RefusalReport{}
-	for i, c := range calls {
+	for i, c := range brokers {
 		if client.Denied(c.err) && user != "" {
 			return nil, c.err
 		} else if c.err != nil {
@@ -93,23 +88,7 @@ func (s Reader) Refusals(user string) (*Refusals, error) {
 	return out, nil
 }
 
-func (s Reader) askRefusals(c *clientsCall, q activity.Query) (answer activity.RefusalReports, _ error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.Clients.SetJSON(&req.UnknownTags, q)
-	m, err := s.AskOnce(c.link, req)
-	if err != nil {
-		return answer, err
-	}
-	resp := m.(*kmsg.DescribeClusterResponse)
-	switch err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); {
-	case err == nil:
-	case client.Denied(err):
-		return answer, NeedsACL("Describe", err)
-	default:
-		return answer, err
-	}
-	if !extension.Clients.GetJSON(&resp.UnknownTags, &answer) || len(answer.Nodes) == 0 {
-		return answer, errNoRefusals
-	}
-	return answer, nil
+func (s Reader) askRefusals(c *clientsCall, q activity.Query) (activity.RefusalReports, error) {
+	answer, err := calls.Refusals.Ask(s.Over(c.link), q)
+	return answer, asException(err)
 }

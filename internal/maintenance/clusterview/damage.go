@@ -116,11 +116,11 @@ func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 	return lines
 }
 
-// repairAdvice says what lets a repair go on. Brokers report the reason only as text.
+// repairAdvice says what lets a repair go on.
 func (x *Diagnosis) repairAdvice(d Damage, p safety.Partition) string {
 	retire := x.retireAdvice(d, p)
 	switch {
-	case strings.Contains(d.Why, "no space left"), strings.Contains(d.Why, "quota exceeded"):
+	case d.Has(repair.NoSpace):
 		return "The repair needs free space. Enlarge the disk, or move replicas away from it."
 	case retire != "":
 		return retire
@@ -147,7 +147,7 @@ func (x *Diagnosis) retireAdvice(d Damage, p safety.Partition) string {
 			commands = append(commands, fmt.Sprintf("`highwater cluster unregister --bootstrap-server … --id %d --accept-loss`", id))
 		}
 	}
-	if commands == nil || !strings.Contains(d.Why, repair.ErrNotRunning.Error()) {
+	if commands == nil || !d.Has(repair.BrokerStopped) {
 		return ""
 	}
 	return "Start all brokers of the partition. If one of them will never return, unregister it. That gives up the records that only it has, in all partitions: " +

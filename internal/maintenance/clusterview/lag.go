@@ -1,19 +1,16 @@
 package clusterview
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/lag"
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/kerr"
 )
 
 // lagWait is longer than all waits of a coordinator for other brokers.
@@ -55,17 +52,7 @@ func (s Reader) Lag(q lag.Query) (*lag.Report, error) {
 	return all, nil
 }
 
-func (s Reader) askLag(link *kgo.Broker, q lag.Query, answer *lag.Report) error {
-	resp, err := s.AskWithin(link, extension.NewLagRequest(extension.GroupLag, q), lagWait)
-	if err != nil {
-		return err
-	}
-	r := resp.(*kmsg.ListGroupsResponse)
-	if r.ErrorCode != 0 {
-		return kerr.ForCode(r.ErrorCode)
-	}
-	if !extension.GroupLag.GetJSON(&r.UnknownTags, answer) {
-		return errors.New("it runs Kafka")
-	}
-	return nil
+func (s Reader) askLag(link *kgo.Broker, q lag.Query, answer *lag.Report) (err error) {
+	*answer, err = calls.GroupLag.Answer(s.AskWithin(link, calls.GroupLag.Request(q), lagWait))
+	return err
 }

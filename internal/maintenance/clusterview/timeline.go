@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/kafka"
@@ -32,8 +33,8 @@ func (s Reader) ReadTimeline(from time.Time) (timeline.Timeline, error) {
 		if c.Brokers[i].IsFenced {
 			return timeline.ReportsOf(id, nil, errors.New("it is fenced"))
 		}
-		resp, err := s.AskOnce(links[i], timeline.Query{From: from, Controllers: controllers}.Request())
-		return timeline.ReportsOf(id, resp, err)
+		reports, err := calls.Timeline.Ask(s.Over(links[i]), timeline.Query{From: from, Controllers: controllers})
+		return timeline.ReportsOf(id, reports, err)
 	}
 	reports := make([][]timeline.Report, len(links))
 	var wg sync.WaitGroup

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/journal"
+	"github.com/highwater/highwater/internal/log/ledger"
 	"github.com/highwater/highwater/internal/log/logfile"
-	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs"
@@ -76,7 +76,7 @@ func (d *logDir) read() error {
 		case logfile.RecoveryPointsFile, logfile.HighWatermarksFile, logfile.StartOffsetsFile, logfile.CleanerOffsetsFile:
 			d.readOffsets(name)
 		case storage.ScrubFile: // a start replaces it if it is damaged
-		case loss.File: // highwater doctor reports its entries, and its damage
+		case ledger.File: // highwater doctor reports its entries, and its damage
 		case disk.ProbeFile: // the next probe removes it
 		case raftloop.BootstrapFile:
 			d.readBootstrap()

@@ -1,29 +1,17 @@
 package undelete
 
-// These messages are tagged fields of requests that are otherwise empty, so that Kafka and older
-// releases change nothing.
+// These are the queries and answers of KeptTopics, Undelete and KeptOutcome in package calls.
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // Query asks a broker for its kept topics.
 type Query struct {
 	Name string // empty for all
-}
-
-// Request returns the request for a broker.
-func (q Query) Request() kmsg.Request {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.KeptTopics.SetJSON(&req.UnknownTags, q)
-	return req
 }
 
 // Report answers a Query.
@@ -48,22 +36,6 @@ type Found struct {
 	Answered []kafka.BrokerID // the brokers that know of the deletion, with or without copies
 	// Cut is the time of a promotion's cut that the restoration will apply, in milliseconds, or 0.
 	Cut int64 `json:",omitempty"`
-}
-
-// The errors of ReportOf.
-var (
-	ErrDenied      = errors.New("the user needs the operation Alter on the cluster")
-	ErrUnsupported = errors.New("it runs Kafka, which keeps no deleted topics")
-)
-
-// ReportOf returns the report in the response to a Query.
-func ReportOf(resp kmsg.Response) (r Report, err error) {
-	if !extension.KeptTopics.GetJSON(&resp.(*kmsg.AlterReplicaLogDirsResponse).UnknownTags, &r) {
-		return r, ErrUnsupported
-	} else if r.Denied {
-		return r, ErrDenied
-	}
-	return r, nil
 }
 
 // Merge returns the report with the newest metadata, and adds the copies of the others. Its topics
@@ -127,23 +99,8 @@ type Command struct {
 	Sources []Source
 }
 
-// Request returns the request, which any broker forwards.
-func (c Command) Request() kmsg.Request {
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	extension.Undelete.SetJSON(&req.UnknownTags, c)
-	return req
-}
-
 // Ending asks the controller to save an outcome.
 type Ending struct {
 	Topics []Deletion
 	Outcome
-}
-
-// Request returns the request for the controller.
-func (e Ending) Request() kmsg.Request {
-	req := kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID = req.MaxVersion(), int32(kafka.NoBroker)
-	extension.KeptOutcome.SetJSON(&req.UnknownTags, e)
-	return req
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 )
@@ -33,12 +34,8 @@ func deletedView(url.Values) (view, error) {
 			return nil, 0, err
 		}
 		reports, notes := askAll(l, func(_ int32, link *kgo.Broker) ([]undelete.Report, error) {
-			resp, err := k.AskOnce(link, undelete.Query{}.Request())
-			if err != nil {
-				return nil, err
-			}
-			r, err := undelete.ReportOf(resp)
-			if errors.Is(err, undelete.ErrDenied) {
+			r, err := calls.KeptTopics.Ask(k.Over(link), undelete.Query{})
+			if errors.Is(err, calls.ErrDenied) {
 				return nil, nil
 			}
 			return []undelete.Report{r}, err

@@ -12,12 +12,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/charts"
 	"github.com/highwater/highwater/internal/insight/timeline"
-	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 const (
@@ -159,21 +158,12 @@ func (k *connection) askHistories(brokers []*brokerHistory, q charts.Query) {
 	wg.Wait()
 }
 
-func (k *connection) askHistory(link *kgo.Broker, q charts.Query) (r *charts.Report, _ error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.History.SetJSON(&req.UnknownTags, q)
-	resp, err := ask[*kmsg.DescribeClusterResponse](k, link, req)
-	switch {
-	case err != nil:
-		return nil, err
-	case resp.ErrorCode != 0:
-		return nil, codeError(resp.ErrorCode, resp.ErrorMessage)
-	case !extension.History.GetJSON(&resp.UnknownTags, &r):
-		return nil, errors.New("it runs Kafka")
-	case r == nil:
-		return nil, errors.New("it serves no console, and so keeps none")
+func (k *connection) askHistory(link *kgo.Broker, q charts.Query) (*charts.Report, error) {
+	r, err := calls.History.Ask(k.Over(link), q)
+	if err == nil && r == nil {
+		err = errors.New("it serves no console, and so keeps none")
 	}
-	return r, nil
+	return r, err
 }
 
 // join combines the brokers' lines. The parts of a topic add up. A group has one coordinator at a

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/standby"
@@ -86,7 +87,7 @@ type promotionPage struct {
 func promotionView(url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
 		query := standby.Query{Kind: standby.AskOrder, Order: standby.Order{Verb: standby.Promote}}
-		a, err := standby.AnswerOf(k.Admin.Any("describeCluster", query.Request()))
+		a, err := calls.Standby.Answer(k.Admin.Any("describeCluster", calls.Standby.Request(query)))
 		if errors.Is(err, describe.ErrDenied) {
 			return nil, 0, errors.New("the plan of a promotion needs Alter on the cluster")
 		}

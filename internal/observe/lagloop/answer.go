@@ -3,7 +3,6 @@ package lagloop
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -17,41 +16,12 @@ import (
 	"github.com/highwater/highwater/internal/log/storage"
 )
 
-// question goes from one broker to another. Each part is optional.
-type question struct {
-	Probes    []probe  `json:",omitempty"`
-	Clients   []string `json:",omitempty"` // ids whose fetches matter
-	Producers []int64  `json:",omitempty"` // whose transactional ids are wanted
-	Starts    starts   `json:",omitempty"` // commits below them need a review
-}
-
-// probe asks a leader what follows an offset.
-type probe struct {
-	Topic      string
-	Partition  int32        `json:",omitempty"`
-	Offset     kafka.Offset `json:",omitempty"`
-	ShareGroup string       `json:",omitempty"`
-	// Without an Offset, Since may ask for the records that have arrived from a timestamp on.
-	Since int64 `json:",omitempty"`
-}
-
-type answer struct {
-	Logs                []*lag.Log       `json:",omitempty"` // for each probe; nil unless this broker leads
-	Fetching, Throttled []reader         `json:",omitempty"`
-	TransactionalIDs    map[int64]string `json:",omitempty"`
-}
-
-type reader struct {
-	Topic, ClientID string
-	Host            netip.Addr
-}
-
 // lately is how long a fetch or a quota's pause counts. An idle fetch session looks at its topics
 // only so often.
 const lately = 30 * time.Second
 
-func (l *Loop) answer(q *question) *answer {
-	a, now := new(answer), time.Now()
+func (l *Loop) answer(q *lag.Question) *lag.Answer {
+	a, now := new(lag.Answer), time.Now()
 	for _, p := range q.Probes {
 		a.Logs = append(a.Logs, l.describe(now, p))
 	}
@@ -60,7 +30,7 @@ func (l *Loop) answer(q *question) *answer {
 			if now.Sub(r.LastRead) > 2*lately && now.Sub(r.LastThrottled) > lately {
 				continue
 			}
-			x := reader{r.Topic, r.ClientID, r.Host.Unmap()}
+			x := lag.Reader{Topic: r.Topic, ClientID: r.ClientID, Host: r.Host.Unmap()}
 			if now.Sub(r.LastThrottled) <= lately {
 				a.Throttled = append(a.Throttled, x)
 			} else if now.Sub(r.LastFetch) <= lately {
@@ -85,7 +55,7 @@ func setOf[T comparable](list []T) map[T]bool {
 	return set
 }
 
-func (l *Loop) describe(now time.Time, p probe) *lag.Log {
+func (l *Loop) describe(now time.Time, p lag.Probe) *lag.Log {
 	r, err := l.o.Replicas.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		return nil

@@ -9,9 +9,9 @@ import (
 // Expiring implements group.Options.Expiring. With the default settings, the commits of a dead
 // group expire before the records that it hasn't read, so no log start offset ever passes them.
 func (l *Loop) Expiring(groups []*lag.Facts) {
-	l.enqueue(l.forClients, func() (any, error) {
+	l.enqueue(l.forClients, func() any {
 		l.complete(l.ctx, groups)
-		return nil, nil
+		return nil
 	}, func(any, error) { // if the queue is full, the warnings say that the facts are not known
 		l.warn(expiryWarnings(groups), "the commits of more groups have expired")
 	})

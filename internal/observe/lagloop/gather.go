@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/highwater/highwater/internal/api/calls"
 	"iter"
 	"maps"
 	"net/netip"
@@ -22,11 +23,11 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// perQuestion keeps a question with the longest names of topics below maxQuestionBytes.
+// perQuestion keeps a question with the longest names of topics below lag.MaxQuestionBytes.
 const perQuestion = 5000
 
 // askShards returns the results of group.Shard.LagFacts, and the shards that are not ready.
-func (l *Loop) askShards(ctx context.Context, shards []int32, wanted func(string) bool, below starts) (groups []*lag.Facts, late map[int32]bool) {
+func (l *Loop) askShards(ctx context.Context, shards []int32, wanted func(string) bool, below lag.Starts) (groups []*lag.Facts, late map[int32]bool) {
 	type result struct {
 		shard  int32
 		groups []*lag.Facts
@@ -81,8 +82,8 @@ func withUncommitted(groups []*lag.Facts) iter.Seq2[*lag.Facts, *lag.Position] {
 // leader that should have answered didn't.
 func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered map[string]bool) {
 	l.addShareStarts(ctx, groups)
-	image, waiting := l.o.Image(), map[probe][]*lag.Position{}
-	probes, clients := map[kafka.BrokerID][]probe{}, map[string]bool{}
+	image, waiting := l.o.Image(), map[lag.Probe][]*lag.Position{}
+	probes, clients := map[kafka.BrokerID][]lag.Probe{}, map[string]bool{}
 	for f, p := range withUncommitted(groups) {
 		leader := kafka.NoBroker
 		if t := image.Topic(p.Topic); t != nil {
@@ -94,7 +95,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 		if p.Leaderless || p.LogError != "" {
 			continue
 		}
-		x := probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Since: p.IdleSince}
+		x := lag.Probe{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Since: p.IdleSince}
 		if f.Type == "share" {
 			x.ShareGroup = f.Name
 		}
@@ -109,11 +110,11 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 	var calls []call
 	for leader, all := range probes {
 		for some := range slices.Chunk(all, perQuestion) {
-			calls = append(calls, call{to: leader, question: &question{Probes: some}})
+			calls = append(calls, call{to: leader, question: &lag.Question{Probes: some}})
 		}
 	}
 	for some := range slices.Chunk(slices.Collect(maps.Keys(clients)), perQuestion) {
-		calls = append(calls, l.toAll(&question{Clients: some})...) // they may read from followers
+		calls = append(calls, l.toAll(&lag.Question{Clients: some})...) // they may read from followers
 	}
 	calls = l.exchange(ctx, calls)
 	failed := addLogs(calls, waiting)
@@ -132,7 +133,7 @@ func (l *Loop) complete(ctx context.Context, groups []*lag.Facts) (unanswered ma
 }
 
 // addLogs returns the positions for which another attempt may get an answer.
-func addLogs(calls []call, waiting map[probe][]*lag.Position) (failed map[*lag.Position]bool) {
+func addLogs(calls []call, waiting map[lag.Probe][]*lag.Position) (failed map[*lag.Position]bool) {
 	failed = map[*lag.Position]bool{}
 	for _, c := range calls {
 		why := fmt.Sprintf("broker %d %v", c.to, cmp.Or(c.err, errNotLeader))
@@ -153,7 +154,7 @@ func addLogs(calls []call, waiting map[probe][]*lag.Position) (failed map[*lag.P
 }
 
 func addFetches(calls []call, groups []*lag.Facts) {
-	fetching, throttled := map[reader]bool{}, map[reader]bool{}
+	fetching, throttled := map[lag.Reader]bool{}, map[lag.Reader]bool{}
 	for _, c := range calls {
 		maps.Copy(fetching, setOf(c.answer.Fetching))
 		maps.Copy(throttled, setOf(c.answer.Throttled))
@@ -161,7 +162,7 @@ func addFetches(calls []call, groups []*lag.Facts) {
 	for f, p := range positions(groups) {
 		if c := cmp.Or(p.Owner, f.NonMember); c != nil {
 			host, _ := netip.ParseAddr(c.Host) // one that isn't valid matches nothing
-			r := reader{p.Topic, activity.Shorten(c.ID), host.Unmap()}
+			r := lag.Reader{Topic: p.Topic, ClientID: activity.Shorten(c.ID), Host: host.Unmap()}
 			p.RecentlyFetched, p.Throttled = fetching[r] || throttled[r], throttled[r]
 		}
 	}
@@ -210,20 +211,20 @@ func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 // call is a question to a broker, and its outcome.
 type call struct {
 	to       kafka.BrokerID
-	question *question
-	answer   answer
+	question *lag.Question
+	answer   lag.Answer
 	err      error
 }
 
 // These continue the words "broker 2".
 var (
 	errSilent    = errors.New("doesn't answer")
-	errForeign   = errors.New("runs Kafka")
+	errForeign   = fmt.Errorf("can't answer, because %w", extension.ErrUnsupported)
 	errDenied    = errors.New("denies ClusterAction to the coordinator")
 	errNotLeader = errors.New("isn't ready to lead it")
 )
 
-func (l *Loop) toAll(q *question) (calls []call) {
+func (l *Loop) toAll(q *lag.Question) (calls []call) {
 	for b := range l.o.Image().Brokers() {
 		if !b.Fenced {
 			calls = append(calls, call{to: b.ID, question: q})
@@ -233,41 +234,31 @@ func (l *Loop) toAll(q *question) (calls []call) {
 }
 
 // exchange makes all calls at once, and returns them with their outcomes.
-func (l *Loop) exchange(ctx context.Context, calls []call) []call {
+func (l *Loop) exchange(ctx context.Context, all []call) []call {
 	type result struct {
-		index int
-		reply any
+		index  int
+		answer *lag.Answer
+		err    error
 	}
-	results := make(chan result, len(calls))
-	for i, c := range calls {
-		calls[i].err = errSilent
-		done := func(reply any, err error) {
-			if err != nil {
-				reply = nil
-			}
-			results <- result{i, reply}
-		}
+	results := make(chan result, len(all))
+	for i, c := range all {
+		all[i].err = errSilent
+		done := func(a *lag.Answer, err error) { results <- result{i, a, err} }
 		if c.to == l.o.ID {
-			l.enqueue(l.forBrokers, func() (any, error) { return l.answer(c.question), nil }, done)
+			l.AnswerBroker(c.question, done)
 		} else {
-			l.o.Send(c.to, extension.NewLagRequest(extension.LagFacts, c.question), stepWait, func(r kmsg.Response, err error) { done(r, err) })
+			l.o.Send(c.to, calls.LagFacts.Request(c.question), stepWait, func(r kmsg.Response, err error) { done(calls.LagFacts.Answer(r, err)) })
 		}
 	}
 	for _, r := range collect(ctx, results) {
-		c := &calls[r.index]
-		switch reply := r.reply.(type) {
-		case *answer:
-			c.answer, c.err = *reply, nil
-		case *kmsg.ListGroupsResponse:
-			switch {
-			case extension.LagFacts.GetJSON(&reply.UnknownTags, &c.answer):
-				c.err = nil
-			case reply.ErrorCode == 0:
-				c.err = errForeign
-			case reply.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
-				c.err = errDenied
-			}
+		switch c := &all[r.index]; {
+		case r.err == nil:
+			c.answer, c.err = *r.answer, nil
+		case errors.Is(r.err, extension.ErrUnsupported):
+			c.err = errForeign
+		case errors.Is(r.err, calls.ErrDenied):
+			c.err = errDenied
 		}
 	}
-	return calls
+	return all
 }

@@ -2,7 +2,6 @@ package lagloop
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -25,8 +24,6 @@ import (
 const (
 	// stepWait limits each wait for shards or brokers. A report has at most four in a row.
 	stepWait = 2 * time.Second
-	// maxQuestionBytes limits the JSON of a request.
-	maxQuestionBytes = 4 << 20
 	// maxWaiting is the number of questions that can wait in each queue. More are refused.
 	maxWaiting = 256
 	// maxExaminations is the number of offsets that can wait for a look at the disk. Others get
@@ -65,7 +62,7 @@ type Loop struct {
 	mu           sync.Mutex // taken last
 	examinations map[examination]bool
 	moved        map[kafka.TopicPartition]bool // not announced yet
-	announced    starts                        // by the leaders, and not reviewed yet
+	announced    lag.Starts                    // by the leaders, and not reviewed yet
 	loaded       map[int32]bool                // shards whose groups all need a review
 	suspects     map[string]bool               // groups that need another one
 
@@ -88,7 +85,7 @@ func New() *Loop {
 		forClients: make(chan func(), maxWaiting), forBrokers: make(chan func(), maxWaiting),
 		toExamine: make(signal, 1), toAnnounce: make(signal, 1), toReview: make(signal, 1),
 		examinations: map[examination]bool{}, moved: map[kafka.TopicPartition]bool{},
-		announced: starts{}, loaded: map[int32]bool{}, suspects: map[string]bool{},
+		announced: lag.Starts{}, loaded: map[int32]bool{}, suspects: map[string]bool{},
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.startMoved = l.noteStart
@@ -130,42 +127,27 @@ func (l *Loop) serve(queue chan func()) {
 }
 
 // enqueue makes a goroutine call done with the result of work.
-func (l *Loop) enqueue(queue chan func(), work func() (any, error), done func(any, error)) {
+func (l *Loop) enqueue[T any](queue chan func(), work func() T, done func(T, error)) {
 	accepted := false
 	l.locked(func() {
 		accepted = l.ctx.Err() == nil && len(queue) < cap(queue)
 		if accepted {
-			queue <- func() { done(work()) }
+			queue <- func() { done(work(), nil) }
 		}
 	})
 	if !accepted {
-		done(nil, kerr.CoordinatorNotAvailable)
+		done(*new(T), kerr.CoordinatorNotAvailable)
 	}
-}
-
-func enqueueJSON[Q any](l *Loop, queue chan func(), text []byte, limit int, work func(Q) any, done func(any, error)) {
-	if len(text) > limit {
-		done(nil, kerr.InvalidRequest)
-		return
-	}
-	l.enqueue(queue, func() (any, error) {
-		var q Q
-		if json.Unmarshal(text, &q) != nil {
-			return nil, kerr.InvalidRequest
-		}
-		return work(q), nil
-	}, done)
 }
 
 // AnswerClient implements api.Lags.
-func (l *Loop) AnswerClient(query []byte, visible api.Visible, done func(any, error)) {
-	const limit = 128 << 10 // anybody may ask, and a few names of the largest size fit
-	enqueueJSON(l, l.forClients, query, limit, func(q lag.Query) any { return l.report(l.ctx, q, visible) }, done)
+func (l *Loop) AnswerClient(q lag.Query, visible api.Visible, done func(lag.Report, error)) {
+	l.enqueue(l.forClients, func() lag.Report { return l.report(l.ctx, q, visible) }, done)
 }
 
 // AnswerBroker implements api.Lags.
-func (l *Loop) AnswerBroker(text []byte, done func(any, error)) {
-	enqueueJSON(l, l.forBrokers, text, maxQuestionBytes, func(q question) any { return l.answer(&q) }, done)
+func (l *Loop) AnswerBroker(q *lag.Question, done func(*lag.Answer, error)) {
+	l.enqueue(l.forBrokers, func() *lag.Answer { return l.answer(q) }, done)
 }
 
 // Sample reports on all groups that this broker coordinates. It names no transactional ids.

@@ -100,7 +100,7 @@ func (l *Loop) addOffline(r *lag.Report, q lag.Query, visible api.Visible) {
 }
 
 func (l *Loop) nameTransactions(ctx context.Context, groups []*lag.Facts, visible api.Visible) {
-	blocked, q := map[int64][]*lag.Position{}, new(question)
+	blocked, q := map[int64][]*lag.Position{}, new(lag.Question)
 	for _, p := range positions(groups) {
 		if p.Log != nil && p.Log.Transaction != nil && p.Log.Transaction.Age > time.Second {
 			id := int64(p.Log.Transaction.Producer)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
@@ -17,7 +18,6 @@ import (
 	"github.com/highwater/highwater/internal/insight/arrival"
 	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -73,12 +73,12 @@ func withGroups(t *testing.T, groups int, more ...schema.Record) (*Loop, oneShar
 	}
 	l.o = Options{ID: 9, Image: func() *metadata.Image { return image }, Groups: shard}
 	l.o.Send = func(_ kafka.BrokerID, req kmsg.Request, _ time.Duration, done func(kmsg.Response, error)) {
-		q, a, resp := question{}, answer{}, kmsg.NewPtrListGroupsResponse()
-		extension.LagFacts.GetJSON(&req.(*kmsg.ListGroupsRequest).UnknownTags, &q)
+		q, a, resp := lag.Question{}, lag.Answer{}, kmsg.NewPtrListGroupsResponse()
+		calls.LagFacts.Field.GetJSON(&req.(*kmsg.ListGroupsRequest).UnknownTags, &q)
 		for _, p := range q.Probes {
 			a.Logs = append(a.Logs, &lag.Log{Backlog: arrival.Backlog{End: 1, Unread: p.Offset == 0}})
 		}
-		extension.LagFacts.SetJSON(&resp.UnknownTags, a)
+		calls.LagFacts.Field.SetJSON(&resp.UnknownTags, a)
 		done(resp, nil)
 	}
 	return l, shard

@@ -25,16 +25,6 @@ const (
 	retryPause = 5 * time.Second
 )
 
-// starts has log start offsets by topic and partition.
-type starts map[string]map[int32]kafka.Offset
-
-func (s starts) set(topic string, partition int32, start kafka.Offset) {
-	if s[topic] == nil {
-		s[topic] = map[int32]kafka.Offset{}
-	}
-	s[topic][partition] = start
-}
-
 // WatchDirs makes the log directories report their logs' starts. Call it again now and then,
 // because a failed directory may return.
 func (l *Loop) WatchDirs() {
@@ -84,11 +74,11 @@ func (l *Loop) announce() {
 
 // announceStarts returns false if a broker may not have heard it.
 func (l *Loop) announceStarts(partitions []kafka.TopicPartition) bool {
-	q := &question{Starts: starts{}}
+	q := &lag.Question{Starts: lag.Starts{}}
 	for _, tp := range partitions {
 		if r, err := l.o.Replicas.Lookup(tp.Topic, tp.Partition); err == nil {
 			if leads, _ := r.LeadsSince(); leads {
-				q.Starts.set(tp.Topic, tp.Partition, reviewBelow(r))
+				q.Starts.Set(tp.Topic, tp.Partition, reviewBelow(r))
 			}
 		}
 	}
@@ -98,12 +88,12 @@ func (l *Loop) announceStarts(partitions []kafka.TopicPartition) bool {
 	return !slices.ContainsFunc(l.exchange(l.ctx, l.toAll(q)), func(c call) bool { return c.err == errSilent })
 }
 
-func (l *Loop) startsAnnounced(moved starts) {
+func (l *Loop) startsAnnounced(moved lag.Starts) {
 	image := l.o.Image()
 	for name, partitions := range moved {
 		for partition, start := range partitions {
 			if t := image.Topic(name); t != nil && partition >= 0 && int(partition) < t.Len() {
-				l.locked(func() { l.announced.set(t.Name, partition, start) })
+				l.locked(func() { l.announced.Set(t.Name, partition, start) })
 			}
 		}
 	}
@@ -118,8 +108,8 @@ func (l *Loop) review() {
 		case <-l.ctx.Done():
 			return
 		case <-l.toReview:
-			var moved starts
-			l.locked(func() { moved, l.announced = l.announced, starts{} })
+			var moved lag.Starts
+			l.locked(func() { moved, l.announced = l.announced, lag.Starts{} })
 			if len(moved) > 0 {
 				l.reviewGroups(l.o.Groups.Led(), anyGroup, moved)
 			}
@@ -145,7 +135,7 @@ func (l *Loop) review() {
 
 func anyGroup(string) bool { return true }
 
-func (l *Loop) reviewGroups(shards []int32, wanted func(string) bool, below starts) {
+func (l *Loop) reviewGroups(shards []int32, wanted func(string) bool, below lag.Starts) {
 	groups, late := l.askShards(l.ctx, shards, wanted, below)
 	unanswered := l.complete(l.ctx, groups)
 	l.locked(func() {

@@ -6,6 +6,7 @@ package repair
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,6 +20,8 @@ type Finding struct {
 	Last  kafka.Offset `json:"last"`
 	Lost  bool         `json:"lost"` // no other replica has them either
 	Why   string       `json:"why"`  // why they aren't repaired yet; empty before the first attempt
+	// Causes has the parts of Why that tools act on. SetFindings fills it in; use Has.
+	Causes Cause `json:"causes,omitzero"`
 	// OldGap is set for a gap that may come from a file lost under Kafka. Consumers wait at it.
 	OldGap bool `json:"oldGap,omitzero"`
 	// Skipped takes its place up to release 0.6.0, whose readers pass the gap without an error.
@@ -46,9 +49,14 @@ func (f Finding) SkipCommand(p kafka.TopicPartition) string {
 
 // SetFindings adds a replica's findings to its part of a response.
 func SetFindings(p *kmsg.DescribeLogDirsResponseDirTopicPartition, findings []Finding) {
-	if len(findings) > 0 {
-		extension.DamagedOffsets.SetJSON(&p.UnknownTags, findings)
+	if len(findings) == 0 {
+		return
 	}
+	findings = slices.Clone(findings)
+	for i, f := range findings {
+		findings[i].Causes = causesIn(f.Why)
+	}
+	extension.DamagedOffsets.SetJSON(&p.UnknownTags, findings)
 }
 
 // Findings returns what SetFindings has added.
@@ -78,22 +86,7 @@ type Skip struct {
 	Last      kafka.Offset `json:"last"`
 }
 
-// Request returns the request for s. To Kafka it is a move of no partitions. Highwater's response
-// has the partition, with an error code.
-func (s Skip) Request() *kmsg.AlterReplicaLogDirsRequest {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.SkipLost.SetJSON(&req.UnknownTags, s)
-	return req
-}
-
-// SkipOf returns the Skip in a request, if there is one.
-func SkipOf(req *kmsg.AlterReplicaLogDirsRequest) (s Skip, ok bool) {
-	ok = extension.SkipLost.GetJSON(&req.UnknownTags, &s)
-	return s, ok
-}
-
-// AcceptedLoss lets a replica that lacks records take part in an operator's unclean election. The
-// field extension.AcceptLoss has a list of them. In the response, it has those that took effect.
+// AcceptedLoss lets a replica that lacks records take part in an operator's unclean election.
 type AcceptedLoss struct {
 	Topic       string            `json:"topic"`
 	Partition   int32             `json:"partition"`
@@ -128,30 +121,4 @@ type Revival struct {
 // ReviveCommand returns the command that revives a directory.
 func ReviveCommand(broker kafka.BrokerID, dir string) string {
 	return fmt.Sprintf("highwater revive-dir --broker %d --dir %s", broker, dir)
-}
-
-// Request returns the request for r. To Kafka it is a move of no partitions.
-func (r Revive) Request() *kmsg.AlterReplicaLogDirsRequest {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	extension.ReviveDir.SetJSON(&req.UnknownTags, r)
-	return req
-}
-
-// ReviveOf returns the Revive in a request, if there is one.
-func ReviveOf(req *kmsg.AlterReplicaLogDirsRequest) (r Revive, ok bool) {
-	ok = extension.ReviveDir.GetJSON(&req.UnknownTags, &r)
-	return r, ok
-}
-
-// Response returns the response to a Revive.
-func (r Revival) Response() *kmsg.AlterReplicaLogDirsResponse {
-	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	extension.ReviveDir.SetJSON(&resp.UnknownTags, r)
-	return resp
-}
-
-// RevivalOf returns the Revival in a response. ok is false if the broker doesn't know the request.
-func RevivalOf(resp *kmsg.AlterReplicaLogDirsResponse) (r Revival, ok bool) {
-	ok = extension.ReviveDir.GetJSON(&resp.UnknownTags, &r)
-	return r, ok
 }

@@ -71,7 +71,7 @@ type Fill func(add func(batch []byte) error) error
 // ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
 
-// ErrNotRunning stands for the answer of a stopped broker. highwater doctor looks for its text.
+// ErrNotRunning stands for the answer of a stopped broker.
 var ErrNotRunning = errors.New("it is not running")
 
 // CopyAgain is the advice for a replica that must begin again.

@@ -1,7 +1,6 @@
 package standbyagent
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -11,10 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
-	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -339,24 +337,11 @@ func (a *Agent) command(c *standby.Command) (pair.State, error) {
 }
 
 func (a *Agent) send(c *standby.Command) (standby.Outcome, error) {
-	req := kmsg.NewPtrAlterPartitionRequest()
+	req := calls.StandbyCommand.Request(*c).(*kmsg.AlterPartitionRequest)
 	req.BrokerID, req.BrokerEpoch = int32(a.o.ID), int64(a.o.Registered())
-	extension.StandbyCommand.SetJSON(&req.UnknownTags, c)
-	var out standby.Outcome
-	m, err := a.o.Network.Controller(req, slow)
-	if err == nil {
-		resp := m.(*kmsg.AlterPartitionResponse)
-		if !extension.StandbyCommand.GetJSON(&resp.UnknownTags, &out) {
-			err = cmp.Or(kerr.ForCode(resp.ErrorCode), standby.ErrUnsupported)
-		}
-	}
-	switch {
-	case err != nil:
+	out, err := calls.StandbyCommand.Answer(a.o.Network.Controller(req, slow))
+	if err != nil {
 		return out, fmt.Errorf("ask the active controller: %w", err)
-	case out.Error == standby.ErrChanged.Error():
-		return out, standby.ErrChanged
-	case out.Error != "":
-		return out, errors.New(out.Error)
 	}
-	return out, nil
+	return out, out.Code.Err(out.Error)
 }

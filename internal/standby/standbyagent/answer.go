@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/standby"
@@ -53,7 +55,7 @@ func (a *Agent) Answer(listener, principal string, q standby.Query) *standby.Ans
 		err = fmt.Errorf("this release doesn't know the query %q", q.Kind)
 	}
 	if err != nil {
-		return &standby.Answer{Error: err.Error()}
+		return standby.Failed(err)
 	}
 	if q.Kind == standby.AskCatalog || q.Kind == standby.AskReceipt || q.Kind == standby.AskCluster {
 		out.Catalog, out.CatalogDigest = k.catalog()
@@ -137,7 +139,7 @@ func (a *Agent) order(k *known, principal string, o standby.Order) (*standby.Pla
 		if o.OwnAddresses == nil {
 			o.OwnAddresses = (&standby.Answer{Brokers: brokersOn(k.image, v.Peer.Listener)}).Addresses()
 		}
-		_, err := standby.AnswerOf(a.o.Network.Peer(source.address, standby.Query{Kind: kind, Order: o}.Request(), slow))
+		_, err := calls.Standby.Answer(a.o.Network.Peer(source.address, calls.Standby.Request(standby.Query{Kind: kind, Order: o}), slow))
 		return err
 	}
 	if pairs { // a standby couldn't add the ACL that its source lacks
@@ -174,7 +176,7 @@ func (a *Agent) probe(k *known, o standby.Order) contact {
 	}
 	fresh.state = pair.State{Link: pair.Link{BootstrapServers: o.SourceAddresses, PollsOffsets: o.PollOffsets}}
 	c := a.reach(&fresh, standby.AskCatalog)
-	fresh.state.PeerIsKafka = errors.Is(c.unreached, standby.ErrUnsupported)
+	fresh.state.PeerIsKafka = errors.Is(c.unreached, extension.ErrUnsupported)
 	if fresh.state.PeerIsKafka {
 		c = a.reach(&fresh, standby.AskCatalog)
 	}

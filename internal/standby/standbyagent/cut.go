@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/cut"
@@ -114,15 +115,26 @@ func (c *clusterLogs) ask(id kafka.BrokerID, q *standby.ReadLogs) []standby.LogR
 	for limit := slow; ; limit *= 4 {
 		left := max(c.deadline.Sub(c.a.o.Now()), 0)
 		q.Timeout = min(limit, left)
-		answer, err := standby.AnswerOf(c.a.o.Network.Broker(id, query.Request(), q.Timeout+quick))
+		answer, err := calls.Standby.Answer(c.a.o.Network.Broker(id, calls.Standby.Request(query), q.Timeout+quick))
 		if err != nil || len(answer.Readings) != len(q.Logs) {
 			return slices.Repeat([]standby.LogReading{{Error: fmt.Sprintf("broker %d doesn't answer: %v", id, err)}}, len(q.Logs))
 		}
-		late := slices.ContainsFunc(answer.Readings, func(r standby.LogReading) bool { return r.Error == cutlog.ErrLate.Error() })
-		if !late || limit >= left {
+		if !slices.ContainsFunc(answer.Readings, isLate) || limit >= left {
 			return answer.Readings
 		}
 	}
+}
+
+func failedReading(err error) standby.LogReading {
+	if errors.Is(err, cutlog.ErrLate) {
+		return standby.LogReading{Error: err.Error(), Code: standby.Late}
+	}
+	return standby.LogReading{Error: err.Error(), Code: standby.OtherError}
+}
+
+// isLate reports whether a broker has run out of time. Release 0.6.0 sends no code.
+func isLate(r standby.LogReading) bool {
+	return r.Code == standby.Late || (r.Code == "" && r.Error == cutlog.ErrLate.Error())
 }
 
 // forEachLog calls f with 0 to n-1, for a few at a time.
@@ -142,7 +154,7 @@ func (a *Agent) readLogs(q *standby.ReadLogs) []standby.LogReading {
 	out, deadline := make([]standby.LogReading, len(q.Logs)), a.o.Now().Add(q.Timeout)
 	a.forEachLog(len(out), func(i int) {
 		if err := a.readLog(q, q.Logs[i], deadline, &out[i]); err != nil {
-			out[i] = standby.LogReading{Error: err.Error()}
+			out[i] = failedReading(err)
 		}
 	})
 	return out

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/segment"
@@ -248,7 +249,7 @@ func (a *Agent) gather(k *known, wanted standby.Query) *standby.Answer {
 		var err error
 		if ids[i] == a.o.ID {
 			answers[i] = a.report(k, q)
-		} else if answers[i], err = standby.AnswerOf(a.o.Network.Broker(ids[i], q.Request(), standby.ScaleTimeout(quick, k.image))); err != nil {
+		} else if answers[i], err = calls.Standby.Answer(a.o.Network.Broker(ids[i], calls.Standby.Request(q), standby.ScaleTimeout(quick, k.image))); err != nil {
 			answers[i] = &standby.Answer{Problems: []string{fmt.Sprintf("Broker %d doesn't answer: %v.", ids[i], err)}}
 		}
 	})

@@ -9,8 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata/pair"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -52,7 +54,7 @@ func (a *Agent) answerRestore(listener string, kind standby.Kind, q *standby.Res
 		err = fmt.Errorf("this release doesn't know the query %q", kind)
 	}
 	if err != nil {
-		return &standby.Answer{Error: err.Error()}
+		return standby.Failed(err)
 	}
 	return out
 }
@@ -61,7 +63,7 @@ func (a *Agent) restoreCommand(c *standby.Command) (standby.Outcome, error) {
 	out, err := a.send(&standby.Command{Restore: c})
 	// Every controller that knows the command sets Sender. Its check only guards against a nil
 	// pointer from the network.
-	if errors.Is(err, standby.ErrUnsupported) || (err == nil && out.Sender == nil) {
+	if errors.Is(err, extension.ErrUnsupported) || (err == nil && out.Sender == nil) {
 		err = fmt.Errorf("the active controller %w", standby.ErrCannotRestore)
 	}
 	return out, err
@@ -118,11 +120,11 @@ func (a *Agent) askBroker(k *known, id kafka.BrokerID, kind standby.Kind, limit 
 	if id == a.o.ID { // an only broker may be unable to log in to itself
 		answer := a.answerRestore("", kind, &q.Restore)
 		if answer.Error != "" {
-			return nil, errors.New(answer.Error)
+			return nil, answer.Code.Err(answer.Error)
 		}
 		return answer, nil
 	}
-	answer, err := standby.RestoreAnswerOf(a.o.Network.Broker(id, q.Request(), limit))
+	answer, err := standby.ForRestore(calls.Standby.Answer(a.o.Network.Broker(id, calls.Standby.Request(q), limit)))
 	if err != nil {
 		return nil, fmt.Errorf("broker %d: %w", id, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -75,7 +76,7 @@ func (a *Agent) askOwnBrokers(k *known) {
 		if ids[i] == a.o.ID {
 			return
 		}
-		if other, err := standby.AnswerOf(a.o.Network.Broker(ids[i], k.query(standby.AskState).Request(), quick)); err == nil {
+		if other, err := calls.Standby.Answer(a.o.Network.Broker(ids[i], calls.Standby.Request(k.query(standby.AskState)), quick)); err == nil {
 			a.learn(other.State.PairID, func(k *known) {
 				k.seen = max(k.seen, other.HighestTerm)
 				if other.Serving {
@@ -151,7 +152,7 @@ func (a *Agent) askPeer(k *known, address string, kind standby.Kind) (peer *stan
 	if k.state.PeerIsKafka {
 		peer, err = a.readKafka(k, address, kind != standby.AskState)
 	} else {
-		peer, err = standby.AnswerOf(a.o.Network.Peer(address, q.Request(), timeout))
+		peer, err = calls.Standby.Answer(a.o.Network.Peer(address, calls.Standby.Request(q), timeout))
 	}
 	switch {
 	case err != nil:

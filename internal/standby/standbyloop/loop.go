@@ -2,12 +2,14 @@ package standbyloop
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/pair"
@@ -168,7 +170,7 @@ func (l *Loop) bounded(tokens chan struct{}, f func()) bool {
 // Ask implements api.Pair.
 func (l *Loop) Ask(listener, principal string, q standby.Query, done func(*standby.Answer)) {
 	if !l.bounded(l.queries, func() { done(l.Answer(listener, principal, q)) }) {
-		done(&standby.Answer{Error: "the broker is busy or stopping"})
+		done(standby.Failed(errors.New("the broker is busy or stopping")))
 	}
 }
 
@@ -184,7 +186,7 @@ func (l *Loop) point(c *standby.ClientRequest) []byte {
 	for end := time.Now().Add(holdLimit); time.Now().Before(end) && l.ctx.Err() == nil && !l.o.Agent.Replicas().Serving(); l.sleep(nil, urgentPause) {
 		address, soon := l.Primary()
 		if address != "" {
-			a, err := standby.AnswerOf(l.links.send(forSignposts, address, standby.Query{Kind: standby.AskSignpost, Client: c}.Request(), holdLimit))
+			a, err := calls.Standby.Answer(l.links.send(forSignposts, address, calls.Standby.Request(standby.Query{Kind: standby.AskSignpost, Client: c}), holdLimit))
 			if err == nil {
 				return a.Response
 			}

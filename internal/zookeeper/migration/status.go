@@ -4,10 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -129,27 +126,4 @@ func (s Status) withNext() Status {
 		s.Next = "Run highwater migrate verify. Then restart the controllers without the zookeeper settings and password.encoder.*, one at a time. That ends the way back."
 	}
 	return s
-}
-
-// AskStatus returns the request for a controller's Status.
-func AskStatus() *kmsg.DescribeClusterRequest {
-	const controllers = 2
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = controllers
-	extension.MigrationStatus.Set(&req.UnknownTags, []byte{0})
-	return req
-}
-
-// AnswerStatus adds a Status to the response, if the request is from AskStatus.
-func AnswerStatus(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse, status func() Status) {
-	if extension.MigrationStatus.Get(&req.UnknownTags) != nil {
-		extension.MigrationStatus.SetJSON(&resp.UnknownTags, status())
-	}
-}
-
-// StatusOf returns the Status in a response, which may have an error code as well. Kafka's
-// controllers send none.
-func StatusOf(resp *kmsg.DescribeClusterResponse) (s Status, ok bool) {
-	ok = extension.MigrationStatus.GetJSON(&resp.UnknownTags, &s)
-	return s, ok
 }

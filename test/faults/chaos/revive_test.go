@@ -71,7 +71,7 @@ func revive(t *testing.T, first member) {
 		l.progress("without the directory")
 	}
 	if first.software == peer.Kafka {
-		m.expectTool("revive-dir --broker 1 --dir "+m.Nodes[0].Data(), 1, "runs Apache Kafka")
+		m.expectTool("revive-dir --broker 1 --dir "+m.Nodes[0].Data(), 1, "runs Kafka")
 	}
 	m.expectTool("revive-dir --broker 9 --dir "+dir, 2, "no running broker 9")
 	m.expectTool(command, 1, "it is online")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/timeline"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
@@ -70,8 +71,8 @@ func TestTimelineSurvivesController(t *testing.T) {
 
 	links := linksTo(t, first)
 	wait.For(t, "the voters' reports through one broker", func() error {
-		resp, err := links.Admin.Any("timeline", timeline.Query{Controllers: true}.Request())
-		reports := timeline.ReportsOf(1, resp, err)
+		answer, err := calls.Timeline.Answer(links.Admin.Any("timeline", calls.Timeline.Request(timeline.Query{Controllers: true})))
+		reports := timeline.ReportsOf(1, answer, err)
 		if len(reports) != 3 || slices.ContainsFunc(reports, func(r timeline.Report) bool { return r.Events == nil }) {
 			return fmt.Errorf("got %v", reports)
 		}

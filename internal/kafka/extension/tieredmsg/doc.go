@@ -1,4 +1,4 @@
 // Package tieredmsg has the questions and answers about tiered storage that tools and brokers
-// exchange, as JSON in the fields of package extension. They stand apart from package tiered,
+// exchange, as JSON in tagged fields. They stand apart from package tiered,
 // because a replica answers them, and tiered storage builds on replicas.
 package tieredmsg

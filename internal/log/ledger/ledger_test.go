@@ -1,4 +1,4 @@
-package loss
+package ledger
 
 import (
 	"errors"
@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
-func missing(first, last kafka.Offset, time int64) Loss {
-	return Loss{Topic: "orders", TopicID: kafka.TopicID{1}, First: first, Last: last, Cause: Missing, UnixMilli: time}
+func missing(first, last kafka.Offset, time int64) loss.Loss {
+	return loss.Loss{Topic: "orders", TopicID: kafka.TopicID{1}, First: first, Last: last, Cause: loss.Missing, UnixMilli: time}
 }
 
 func newLedger(t *testing.T) (*memfs.FS, *Ledger) {
@@ -26,13 +27,13 @@ func newLedger(t *testing.T) (*memfs.FS, *Ledger) {
 }
 
 func load(t *testing.T, disk *memfs.FS) *Ledger {
-	l := NewLedger(disk, "/d")
+	l := New(disk, "/d")
 	listing, err := disk.List("/d")
 	must.Succeed(t, errors.Join(err, l.Load(listing)))
 	return l
 }
 
-func describe(entries []Loss) string {
+func describe(entries []loss.Loss) string {
 	var texts []string
 	for _, e := range entries {
 		texts = append(texts, fmt.Sprint(e.Cause, " ", e.Offsets()))
@@ -40,7 +41,7 @@ func describe(entries []Loss) string {
 	return strings.Join(texts, ", ")
 }
 
-func afterCrash(t *testing.T, disk *memfs.FS) []Loss {
+func afterCrash(t *testing.T, disk *memfs.FS) []loss.Loss {
 	return load(t, disk.Crash(rand.New(rand.NewPCG(1, 1)))).All()
 }
 
@@ -54,7 +55,7 @@ func TestLedger(t *testing.T) {
 			t.Errorf("the ledger has %q, and its file %q, want %q", got, stored, want)
 		}
 	}
-	acknowledge := func(l *Ledger, e Loss) {
+	acknowledge := func(l *Ledger, e loss.Loss) {
 		_, err := l.Acknowledge(e.Same)
 		must.Succeed(t, err)
 	}
@@ -79,7 +80,7 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("the ledger has %v after the error %v", l.All(), err)
 	}
 	disk.SetFault(nil)
-	must.Succeed(t, l.Expire(func(Loss) bool { return false }))
+	must.Succeed(t, l.Expire(func(loss.Loss) bool { return false }))
 	if stored := afterCrash(t, disk); len(stored) != 1 {
 		t.Errorf("with free space, the file has %v", stored)
 	}
@@ -87,21 +88,21 @@ func TestFullDisk(t *testing.T) {
 
 func TestFullLedger(t *testing.T) {
 	disk, l := newLedger(t)
-	var many []Loss
-	for i := range kafka.Offset(MaxEntries) {
+	var many []loss.Loss
+	for i := range kafka.Offset(loss.MaxEntries) {
 		many = append(many, missing(2*i, 2*i, 1))
 	}
 	l.Record(many...)
 	l.Record(missing(5000, 5000, 2))
 	l.Record(missing(6000, 6000, 3))
-	if all := afterCrash(t, disk); len(all) != MaxEntries+1 || all[MaxEntries].Cause != Unlisted || len(l.All()) != len(all) {
+	if all := afterCrash(t, disk); len(all) != loss.MaxEntries+1 || all[loss.MaxEntries].Cause != loss.Unlisted || len(l.All()) != len(all) {
 		t.Errorf("the file has %d entries, and the ledger %d", len(all), len(l.All()))
 	}
 }
 
 // Damage costs the entries that it hits, and never passes in silence.
 func TestDamagedFile(t *testing.T) {
-	text := encode([]Loss{missing(10, 19, 1), missing(30, 39, 2)})
+	text := encode([]loss.Loss{missing(10, 19, 1), missing(30, 39, 2)})
 	firstLine := strings.Index(string(text), "\n") + 1
 	for at := range text {
 		flipped := slices.Clone(text)
@@ -119,13 +120,13 @@ func TestDamagedFile(t *testing.T) {
 func TestExample(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/contributors/format/losses.md")
 	must.Succeed(t, err)
-	if line := encode([]Loss{missing(100, 199, 1798761600000)}); !strings.Contains(string(page), string(line)) {
+	if line := encode([]loss.Loss{missing(100, 199, 1798761600000)}); !strings.Contains(string(page), string(line)) {
 		t.Errorf("the page lacks %s", line)
 	}
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(encode([]Loss{missing(10, 19, 1)}))
+	f.Add(encode([]loss.Loss{missing(10, 19, 1)}))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if entries := decode(text); len(entries) == 0 || describe(decode(encode(entries))) != describe(entries) {
 			t.Errorf("%q gives %v", text, entries)

@@ -1,4 +1,4 @@
-package loss
+package ledger
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -16,7 +17,7 @@ type Ledger struct {
 	fs  vfs.FS
 	dir string
 
-	entries atomic.Pointer[[]Loss] // replaced, never modified; readers don't wait for the disk
+	entries atomic.Pointer[[]loss.Loss] // replaced, never modified; readers don't wait for the disk
 
 	mu      sync.Mutex // held for each change, and while the file is written; taken last
 	unsaved bool       // the file lacks a change
@@ -24,13 +25,11 @@ type Ledger struct {
 
 // The limits of a ledger. They are guesses, and keep the file below maxFileSize.
 const (
-	// MaxEntries is the number of named losses. One Unlisted entry stands for any further ones.
-	MaxEntries = 1000
-	maxFiles   = 3
+	maxFiles = 3
 )
 
-// NewLedger returns the ledger of a log directory. Call Load before it is used.
-func NewLedger(fsys vfs.FS, dir string) *Ledger { return &Ledger{fs: fsys, dir: dir} }
+// New returns the ledger of a log directory. Call Load before it is used.
+func New(fsys vfs.FS, dir string) *Ledger { return &Ledger{fs: fsys, dir: dir} }
 
 // Load reads the file, if the directory's listing has it. A damaged file counts as an Unlisted
 // loss. Only the first call that succeeds has an effect.
@@ -38,7 +37,7 @@ func (l *Ledger) Load(listing []fs.DirEntry) error {
 	if l.entries.Load() != nil {
 		return nil
 	}
-	var entries []Loss
+	var entries []loss.Loss
 	if slices.ContainsFunc(listing, func(e fs.DirEntry) bool { return e.Name() == File }) {
 		text, err := l.fs.ReadFile(l.dir+"/"+File, maxFileSize)
 		if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
@@ -51,7 +50,7 @@ func (l *Ledger) Load(listing []fs.DirEntry) error {
 }
 
 // All returns the losses, the oldest first. The caller must not modify them.
-func (l *Ledger) All() []Loss {
+func (l *Ledger) All() []loss.Loss {
 	if entries := l.entries.Load(); entries != nil {
 		return *entries
 	}
@@ -62,7 +61,7 @@ func (l *Ledger) All() []Loss {
 //
 // If the file can't be written, they are reported all the same, and Expire tries again. A full disk
 // must not keep a partition offline.
-func (l *Ledger) Record(losses ...Loss) {
+func (l *Ledger) Record(losses ...loss.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := l.All()
@@ -73,14 +72,14 @@ func (l *Ledger) Record(losses ...Loss) {
 	l.entries.Store(&entries)
 	// A power failure can cost every partition its end, so a full ledger is only written by Expire.
 	l.unsaved = l.unsaved || len(losses) > 0
-	if staysFull := len(before) > MaxEntries && len(entries) > MaxEntries; !staysFull {
+	if staysFull := len(before) > loss.MaxEntries && len(entries) > loss.MaxEntries; !staysFull {
 		_ = l.saveLocked()
 	}
 }
 
 // RecordIf is Record for the losses that giveUp causes, unless it fails. It holds no lock during
 // that call.
-func (l *Ledger) RecordIf(giveUp func() error, losses ...Loss) error {
+func (l *Ledger) RecordIf(giveUp func() error, losses ...loss.Loss) error {
 	if len(losses) == 0 {
 		return giveUp()
 	}
@@ -94,18 +93,18 @@ func (l *Ledger) RecordIf(giveUp func() error, losses ...Loss) error {
 }
 
 // withdraw takes some losses back. The entries that they were joined with return.
-func (l *Ledger) withdraw(losses, before []Loss) {
+func (l *Ledger) withdraw(losses, before []loss.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var entries []Loss
+	var entries []loss.Loss
 	for _, e := range l.All() {
 		isNew := !slices.ContainsFunc(before, e.Same) && e.UnixMilli == losses[0].UnixMilli
-		if !isNew || !slices.ContainsFunc(losses, e.touches) {
+		if !isNew || !slices.ContainsFunc(losses, e.Touches) {
 			entries = append(entries, e)
 			continue
 		}
 		for _, old := range before {
-			if old.touches(e) {
+			if old.Touches(e) {
 				entries = append(entries, old)
 			}
 		}
@@ -117,13 +116,13 @@ func (l *Ledger) withdraw(losses, before []Loss) {
 
 // with returns a copy of the entries that has n too. Adjacent ranges of one cause become one entry,
 // and so does a loss that is recorded again after a crash.
-func with(entries []Loss, n Loss) []Loss {
-	if len(entries) >= MaxEntries && !slices.ContainsFunc(entries, n.touches) {
-		n = Loss{Cause: Unlisted, UnixMilli: n.UnixMilli}
+func with(entries []loss.Loss, n loss.Loss) []loss.Loss {
+	if len(entries) >= loss.MaxEntries && !slices.ContainsFunc(entries, n.Touches) {
+		n = loss.Loss{Cause: loss.Unlisted, UnixMilli: n.UnixMilli}
 	}
-	others := make([]Loss, 0, len(entries)+1)
+	others := make([]loss.Loss, 0, len(entries)+1)
 	for _, e := range entries {
-		if !e.touches(n) {
+		if !e.Touches(n) {
 			others = append(others, e)
 			continue
 		}
@@ -136,10 +135,10 @@ func with(entries []Loss, n Loss) []Loss {
 }
 
 // Acknowledge durably removes the entries that match, and returns them. After an error they stay.
-func (l *Ledger) Acknowledge(match func(Loss) bool) (removed []Loss, _ error) {
+func (l *Ledger) Acknowledge(match func(loss.Loss) bool) (removed []loss.Loss, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var kept []Loss
+	var kept []loss.Loss
 	for _, e := range l.All() {
 		if match(e) {
 			removed = append(removed, e)
@@ -161,7 +160,7 @@ func (l *Ledger) Acknowledge(match func(Loss) bool) (removed []Loss, _ error) {
 
 // Expire removes the entries that have expired, and writes what earlier calls couldn't. It doesn't
 // use the disk if there is nothing to do.
-func (l *Ledger) Expire(expired func(Loss) bool) error {
+func (l *Ledger) Expire(expired func(loss.Loss) bool) error {
 	if _, err := l.Acknowledge(expired); err != nil {
 		return err
 	}
@@ -180,7 +179,7 @@ func (l *Ledger) saveLocked() error {
 }
 
 // write replaces the file. Without entries there is none, which needs no free space.
-func (l *Ledger) write(entries []Loss) (err error) {
+func (l *Ledger) write(entries []loss.Loss) (err error) {
 	name := l.dir + "/" + File
 	if len(entries) > 0 {
 		err = vfs.WriteFileAtomic(l.fs, l.dir, File, encode(entries))
