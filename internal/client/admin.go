@@ -214,9 +214,7 @@ func (a *Admin) discover(ctx context.Context) error {
 
 // askForBrokers asks a bootstrap node for Metadata without topics.
 func (a *Admin) askForBrokers(ctx context.Context) (*kmsg.MetadataResponse, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	return req.RequestWith(ctx, seedRequester{a})
+	return LookUpTopics().RequestWith(ctx, seedRequester{a})
 }
 
 // notReady is a retriable error code from a broker.

@@ -13,8 +13,7 @@ import (
 
 // brokers returns the ids of all brokers.
 func (a *Admin) brokers(call string) ([]int32, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
+	req := LookUpTopics()
 	r, err := a.Any(call, req)
 	if err != nil {
 		return nil, err
@@ -53,8 +52,7 @@ func (a *Admin) PeekClusterID(limit time.Duration) string {
 	ctx, cancel := context.WithTimeout(a.Context, min(limit, a.Config.Duration("request.timeout.ms")))
 	defer cancel()
 	for _, seed := range a.seeds {
-		req := kmsg.NewPtrMetadataRequest()
-		req.Topics = []kmsg.MetadataRequestTopic{}
+		req := LookUpTopics()
 		resp, err := req.RequestWith(ctx, seed)
 		if err == nil && resp.ClusterID != nil {
 			return *resp.ClusterID

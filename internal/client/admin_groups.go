@@ -178,11 +178,8 @@ func (a *Admin) OffsetsOfGroups(stable bool, ids ...string) map[string]Answer[Co
 	return CoordinatorCall[Committed]{
 		Name: "listConsumerGroupOffsets",
 		Request: func(ids []string) kmsg.Request {
-			req := kmsg.NewPtrOffsetFetchRequest()
+			req := LookUpCommits(ids...)
 			req.Group, req.RequireStable = ids[0], stable
-			for _, id := range ids {
-				req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: id, MemberEpoch: -1})
-			}
 			return AtMost{req, 9}
 		},
 		Read: func(ids []string, r kmsg.Response, answer func(string, Committed, error)) {

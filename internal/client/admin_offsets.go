@@ -2,8 +2,6 @@ package client
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -51,27 +49,19 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 		}
 	}
 	wanted := make(map[kafka.TopicPartition]bool)
-	meta := kmsg.NewPtrMetadataRequest()
-	meta.AllowAutoTopicCreation = false
 	for _, k := range of {
-		if !wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] {
-			rt := kmsg.NewMetadataRequestTopic()
-			rt.Topic = kmsg.StringPtr(k.Topic)
-			meta.Topics = append(meta.Topics, rt)
-		}
-		wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] = true
 		wanted[k] = true
 	}
-	r, err := a.Any("listOffsets(api=METADATA)", meta)
+	topics, err := a.TopicsOf("listOffsets(api=METADATA)", of)
 	if err != nil {
 		for _, k := range of {
 			out[k] = OffsetResult{Err: err}
 		}
 		return nil
 	}
-	byLeader := make(map[int32]map[string][]int32)
+	byLeader := make(map[int32][]kafka.TopicPartition)
 	found := make(map[kafka.TopicPartition]bool)
-	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+	for _, t := range topics {
 		if t.Topic == nil {
 			continue
 		}
@@ -85,10 +75,7 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 				fail(k, CodeError(p.ErrorCode, nil))
 				continue
 			}
-			if byLeader[p.Leader] == nil {
-				byLeader[p.Leader] = make(map[string][]int32)
-			}
-			byLeader[p.Leader][k.Topic] = append(byLeader[p.Leader][k.Topic], p.Partition)
+			byLeader[p.Leader] = append(byLeader[p.Leader], k)
 		}
 	}
 	for _, k := range of {
@@ -97,36 +84,19 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 		}
 	}
 	var all []*exchange
-	for leader, topics := range byLeader {
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.ReplicaID = -1
-		if a.ReadCommitted {
-			req.IsolationLevel = 1
-		}
+	for leader, led := range byLeader {
+		req := LookUpOffsets(led, timestamp, a.ReadCommitted)
 		req.TimeoutMillis = a.RequestTimeoutMillis()
-		for _, name := range slices.Sorted(maps.Keys(topics)) {
-			rt := kmsg.NewListOffsetsRequestTopic()
-			rt.Topic = name
-			for _, p := range topics[name] {
-				rp := kmsg.NewListOffsetsRequestTopicPartition()
-				rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = p, timestamp, -1
-				rt.Partitions = append(rt.Partitions, rp)
-			}
-			req.Topics = append(req.Topics, rt)
-		}
 		all = append(all, &exchange{node: leader, req: req})
 	}
 	a.askLeaders(all...)
 	for _, x := range all {
 		r, err := x.resp, x.err
 		if err != nil {
-			for name, ids := range byLeader[x.node] {
-				for _, p := range ids {
-					k := kafka.TopicPartition{Topic: name, Partition: p}
-					out[k] = (OffsetResult{Err: err})
-					if JavaCode(err) == kerr.NetworkException.Code {
-						again = append(again, k)
-					}
+			for _, k := range byLeader[x.node] {
+				out[k] = OffsetResult{Err: err}
+				if JavaCode(err) == kerr.NetworkException.Code {
+					again = append(again, k)
 				}
 			}
 			continue

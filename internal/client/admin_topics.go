@@ -13,14 +13,7 @@ import (
 
 // AllTopics returns the metadata of all topics.
 func (a *Admin) AllTopics() (*kmsg.MetadataResponse, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = nil
-	req.AllowAutoTopicCreation = false
-	r, err := a.Any("listTopics", req)
-	if err != nil {
-		return nil, err
-	}
-	return r.(*kmsg.MetadataResponse), nil
+	return a.Metadata("listTopics", LookUpAllTopics())
 }
 
 // TopicNames returns the names of all topics, including internal ones.
@@ -92,22 +85,18 @@ func (a *Admin) DescribeTopic(name string) ([]kmsg.MetadataResponseTopicPartitio
 
 // TopicsOf returns the metadata of the partitions' topics.
 func (a *Admin) TopicsOf(call string, keys []kafka.TopicPartition) ([]kmsg.MetadataResponseTopic, error) {
-	meta := kmsg.NewPtrMetadataRequest()
-	meta.AllowAutoTopicCreation, meta.Topics = false, []kmsg.MetadataRequestTopic{}
+	var names []string
 	asked := make(map[string]bool)
 	for _, k := range keys {
 		if !asked[k.Topic] {
-			asked[k.Topic] = true
-			t := kmsg.NewMetadataRequestTopic()
-			t.Topic = kmsg.StringPtr(k.Topic)
-			meta.Topics = append(meta.Topics, t)
+			asked[k.Topic], names = true, append(names, k.Topic)
 		}
 	}
-	r, err := a.Any(call, meta)
+	resp, err := a.Metadata(call, LookUpTopics(names...))
 	if err != nil {
 		return nil, err
 	}
-	return r.(*kmsg.MetadataResponse).Topics, nil
+	return resp.Topics, nil
 }
 
 // UnknownPartitions returns the partitions that don't exist. It skips topics with other errors.

@@ -204,13 +204,7 @@ func missingTopics(ctx context.Context, b *kgo.Broker, topics []string) (missing
 	if len(topics) == 0 {
 		return nil // a request without topics would return all of them
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	for _, name := range topics {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = &name
-		req.Topics = append(req.Topics, t)
-	}
+	req := LookUpTopics(topics...)
 	resp, err := req.RequestWith(ctx, b)
 	if err != nil {
 		return nil // the consumer's own requests will fail with this error too

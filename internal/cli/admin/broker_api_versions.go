@@ -61,8 +61,7 @@ func brokerAPIVersions(e *tool.Env) error {
 		return client.Cause(err)
 	}
 	defer ad.Close()
-	meta := kmsg.NewPtrMetadataRequest()
-	meta.Topics = []kmsg.MetadataRequestTopic{}
+	meta := client.LookUpTopics()
 	r, err := ad.Any("METADATA", meta)
 	if err != nil {
 		if client.IsException(err, client.TimeoutException) {

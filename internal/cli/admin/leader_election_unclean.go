@@ -69,7 +69,7 @@ func queryLogEnds(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *
 // cluster that can't be reached.
 func (u *uncleanElection) refresh() []kmsg.MetadataResponseTopic {
 	a := u.links.Admin
-	r, err := a.AnyWithin("metadata", min(a.Timeout, uncleanPatience), kmsg.NewPtrMetadataRequest())
+	r, err := a.AnyWithin("metadata", min(a.Timeout, uncleanPatience), client.LookUpAllTopics())
 	if err != nil {
 		return nil
 	}

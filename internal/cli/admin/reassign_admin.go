@@ -90,13 +90,7 @@ func ListReassignments(a *client.Admin, of *Plan) (map[kafka.TopicPartition]clie
 
 // replicasOf returns the replicas of all partitions of the given topics.
 func replicasOf(a *client.Admin, topics []string) (map[kafka.TopicPartition][]int32, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation, req.Topics = false, []kmsg.MetadataRequestTopic{}
-	for _, name := range topics {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = &name
-		req.Topics = append(req.Topics, t)
-	}
+	req := client.LookUpTopics(topics...)
 	r, err := a.Any("describeTopics", req)
 	if err != nil {
 		return nil, client.ExecutionError(err)

@@ -99,7 +99,7 @@ func verifyReplicas(e *tool.Env) error {
 }
 
 func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
-	r, err := v.Admin.Any("listTopics", kmsg.NewPtrMetadataRequest())
+	r, err := v.Admin.Any("listTopics", client.LookUpAllTopics())
 	if err != nil {
 		return client.ExecutionError(err)
 	}

@@ -246,8 +246,7 @@ func (t *topicsTool) filtersPartitions() bool {
 // selectDescribed adds the configs and the moves, and applies the options. The order is Kafka's.
 func (t *topicsTool) selectDescribed(described []topicDescription) (topics []topicReport, _ error) {
 	live := make(map[int32]bool)
-	meta := kmsg.NewPtrMetadataRequest()
-	meta.Topics = []kmsg.MetadataRequestTopic{}
+	meta := client.LookUpTopics()
 	r, err := t.admin.Any("listNodes", meta)
 	if err != nil {
 		return nil, err

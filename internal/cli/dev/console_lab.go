@@ -243,8 +243,7 @@ func (l *devLab) watchNode(ctx context.Context, i int) {
 
 // askReplica returns what a node knows about the partition, or nil. The high watermark may be -1.
 func askReplica(ctx context.Context, a *asker, addr string) (*labLeadership, int64, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: new(devLabTopic)}}, false
+	req := client.LookUpTopics(devLabTopic)
 	r, err := a.ask(ctx, addr, req)
 	if err != nil {
 		return nil, 0, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -92,8 +93,7 @@ func reviveDirCommand(m *maintenance) error {
 
 // linkToBroker needs no healthy cluster, unlike a view.
 func (m *maintenance) linkToBroker(id kafka.BrokerID) (*kgo.Broker, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
+	req := client.LookUpTopics()
 	var err error
 	for _, seed := range m.Admin.BootstrapNodes() {
 		var resp kmsg.Response

@@ -141,16 +141,9 @@ func (s Reader) listOffsets(link *kgo.Broker, keys []kafka.TopicPartition, repli
 }
 
 func (s Reader) offsetsRequest(keys []kafka.TopicPartition, replica int32, timestamp int64) *kmsg.ListOffsetsRequest {
-	req := kmsg.NewPtrListOffsetsRequest()
+	req := client.LookUpOffsets(keys, timestamp, false)
 	// A broker whose remote store hangs must answer before the request is given up.
 	req.ReplicaID, req.TimeoutMillis = replica, int32(s.Admin.Config.Duration("request.timeout.ms").Milliseconds()/2)
-	client.ByTopic(keys, func(topic string, partitions []int32) {
-		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
-		for _, n := range partitions {
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: timestamp})
-		}
-		req.Topics = append(req.Topics, t)
-	})
 	return req
 }
 

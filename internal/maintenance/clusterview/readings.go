@@ -59,7 +59,7 @@ func (v *View) readTopics(describe func(*Report) ([]kmsg.MetadataResponseTopic, 
 }
 
 func (s Reader) describeTopics(r *Report) ([]kmsg.MetadataResponseTopic, error) {
-	resp, err := s.AskOnce(r.Link, kmsg.NewPtrMetadataRequest())
+	resp, err := s.AskOnce(r.Link, client.LookUpAllTopics())
 	if err != nil {
 		return nil, err
 	}

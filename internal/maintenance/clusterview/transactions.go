@@ -339,8 +339,7 @@ func (s Reader) checkHiddenCoordinators(v *View) error {
 	if _, listed := v.Partition(kafka.TopicPartition{Topic: kafka.TransactionStateTopic}); listed {
 		return nil
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: new(kafka.TransactionStateTopic)}}, false
+	req := client.LookUpTopics(kafka.TransactionStateTopic)
 	resp, err := s.Admin.Any("describeTopics", req)
 	if err != nil {
 		return err

@@ -77,21 +77,15 @@ type topicInfo struct {
 
 // allTopics returns the topics that the client may see, except Kafka's own.
 func (c *cluster) allTopics(ctx context.Context) (map[string]topicInfo, error) {
-	return c.metadata(ctx, kmsg.NewPtrMetadataRequest())
+	return c.metadata(ctx, client.LookUpAllTopics())
 }
 
 // topics returns those of the named topics that exist.
 func (c *cluster) topics(ctx context.Context, names ...string) (map[string]topicInfo, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	for _, name := range names {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	return c.metadata(ctx, req)
+	return c.metadata(ctx, client.LookUpTopics(names...))
 }
 
 func (c *cluster) metadata(ctx context.Context, req *kmsg.MetadataRequest) (map[string]topicInfo, error) {
-	req.AllowAutoTopicCreation = false
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("list the topics of %s: %w", c.alias, err)
@@ -229,20 +223,7 @@ func (c *cluster) listOffsets(ctx context.Context, partitions []kafka.TopicParti
 	if len(partitions) == 0 {
 		return out, nil
 	}
-	req := kmsg.NewPtrListOffsetsRequest()
-	if committed {
-		req.IsolationLevel = 1
-	}
-	client.ByTopic(partitions, func(topic string, ids []int32) {
-		rt := kmsg.ListOffsetsRequestTopic{Topic: topic}
-		for _, id := range ids {
-			rp := kmsg.NewListOffsetsRequestTopicPartition()
-			rp.Partition, rp.Timestamp = id, timestamp
-			rt.Partitions = append(rt.Partitions, rp)
-		}
-		req.Topics = append(req.Topics, rt)
-	})
-	for _, shard := range c.RequestSharded(ctx, req) {
+	for _, shard := range c.RequestSharded(ctx, client.LookUpOffsets(partitions, timestamp, committed)) {
 		if shard.Err != nil {
 			first = cmp.Or(first, fmt.Errorf("list offsets on %s: %w", c.alias, shard.Err))
 			continue

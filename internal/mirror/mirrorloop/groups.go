@@ -95,13 +95,7 @@ func (c *cluster) commits(ctx context.Context, groups []string) (map[string]comm
 func (c *cluster) fetchCommits(ctx context.Context, groups []string) (out map[string]commits, first error) {
 	out = make(map[string]commits)
 	for some := range slices.Chunk(groups, 200) {
-		req := kmsg.NewPtrOffsetFetchRequest()
-		for _, name := range some {
-			g := kmsg.NewOffsetFetchRequestGroup()
-			g.Group = name
-			req.Groups = append(req.Groups, g)
-		}
-		for _, shard := range c.RequestSharded(ctx, req) {
+		for _, shard := range c.RequestSharded(ctx, client.LookUpCommits(some...)) {
 			if shard.Err != nil {
 				first = cmp.Or(first, fmt.Errorf("fetch the offsets of groups on %s: %w", c.alias, shard.Err))
 				continue

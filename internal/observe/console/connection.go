@@ -82,19 +82,14 @@ type layout struct {
 
 // layout describes the named topics, or all if topics is nil.
 func (k *connection) layout(topics []string) (*layout, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
+	req := client.LookUpAllTopics()
 	if topics != nil {
-		req.Topics = []kmsg.MetadataRequestTopic{}
+		req = client.LookUpTopics(topics...)
 	}
-	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	r, err := k.Admin.Any("metadata", req)
+	resp, err := k.Admin.Metadata("metadata", req)
 	if err != nil {
 		return nil, err
 	}
-	resp := r.(*kmsg.MetadataResponse)
 	l := &layout{connection: k, links: map[int32]*kgo.Broker{}, leaders: map[kafka.TopicPartition]int32{}, topics: resp.Topics}
 	for _, b := range resp.Brokers {
 		if l.links[b.NodeID], err = k.LinkTo(client.JoinAddress(b.Host, b.Port)); err != nil {

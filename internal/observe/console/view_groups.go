@@ -167,13 +167,14 @@ func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) {
 }
 
 func askPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
-	offsets, shares, byID := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
+	var consumers []string
+	shares, byID := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
 	for _, g := range groups {
 		byID[g.ID] = g
 		if g.Type == "share" {
 			shares.Groups = append(shares.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.ID})
 		} else {
-			offsets.Groups = append(offsets.Groups, kmsg.OffsetFetchRequestGroup{Group: g.ID, MemberEpoch: -1})
+			consumers = append(consumers, g.ID)
 		}
 	}
 	add := func(id string, code int16, p positionRow) {
@@ -183,8 +184,8 @@ func askPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 			g.Positions = append(g.Positions, p)
 		}
 	}
-	if len(offsets.Groups) > 0 {
-		resp, err := ask[*kmsg.OffsetFetchResponse](k, link, client.AtMost{Request: offsets, Version: 9}) // the last one with names
+	if len(consumers) > 0 {
+		resp, err := ask[*kmsg.OffsetFetchResponse](k, link, client.AtMost{Request: client.LookUpCommits(consumers...), Version: 9}) // the last one with names
 		if err != nil {
 			return err
 		}

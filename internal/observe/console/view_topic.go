@@ -88,13 +88,13 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 // deniedOperations asks a broker what the user may do with a topic. An error only means less
 // evidence.
 func deniedOperations(k *connection, name string) []string {
-	req, denied := kmsg.NewPtrMetadataRequest(), []string{}
-	req.Topics, req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &name}}, false, true
-	r, err := k.Admin.Any("metadata", req)
+	req, denied := client.LookUpTopics(name), []string{}
+	req.IncludeTopicAuthorizedOperations = true
+	resp, err := k.Admin.Metadata("metadata", req)
 	if err != nil {
 		return denied
 	}
-	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+	for _, t := range resp.Topics {
 		for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite} {
 			if t.ErrorCode == 0 && t.AuthorizedOperations&(1<<op) == 0 {
 				denied = append(denied, strings.ToLower(op.String()))
