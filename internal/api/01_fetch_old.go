@@ -162,7 +162,7 @@ func (c *fetchCall) convertPartition(r *rpc.Request, q *wire.FetchPartitionRespo
 	}
 	if len(v.Bytes) > 0 { // the next fetch meets the error again
 		q.Source = converted{bytes.NewReader(v.Bytes)}
-		s.from.Count(replica.BytesOut, int64(len(v.Bytes)))
+		s.from.CountConsumed(r.Now, len(v.Bytes))
 		s.from.Count(replica.ConvertedMessagesOut, int64(v.Records))
 	} else if err != nil {
 		countFailedRead(s.from, err)

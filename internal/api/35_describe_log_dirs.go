@@ -61,6 +61,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	if b.Durability != nil && extension.Durability.IsSet(&req.UnknownTags) {
 		extension.Durability.SetJSON(&resp.UnknownTags, b.Durability())
 	}
+	if extension.Traffic.IsSet(&req.UnknownTags) {
+		extension.Traffic.Set(&resp.UnknownTags, b.Replicas().Served(r.Now).Encode())
+	}
 	// A loss outlasts its replica, so the request's partitions don't select among them.
 	if losses := b.Replicas().Losses(); req.Topics == nil && len(losses) > 0 {
 		extension.Losses.SetJSON(&resp.UnknownTags, losses)

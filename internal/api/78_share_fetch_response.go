@@ -3,7 +3,6 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -26,9 +25,7 @@ func (c *shareFetch) respond(r *rpc.Request) *rpc.Pending {
 			t.Partitions, sources = append(t.Partitions, out), append(sources, p.records)
 			if p.records != nil {
 				size += p.records.Len()
-				if r.Meter != nil {
-					p.from.Replica().Count(replica.BytesOut, int64(p.records.Len()))
-				}
+				p.from.Replica().CountConsumed(r.Now, p.records.Len())
 			}
 		}
 		resp.Topics = append(resp.Topics, t)

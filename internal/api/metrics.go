@@ -1,7 +1,7 @@
 package api
 
 // This file counts the error codes and the traffic of responses. Without metrics, it only fills
-// the notes for the table of clients.
+// the notes for the table of clients, and counts what consumers read.
 
 import (
 	"reflect"
@@ -33,14 +33,11 @@ func (c *produceCall) count(r *rpc.Request) {
 // count counts the error codes and the bytes of a finished Fetch.
 func (c *fetchCall) count(r *rpc.Request) {
 	c.noteTopics(r)
+	c.countBytes(r)
 	if r.Meter == nil {
 		return
 	}
-	traffic := replica.BytesOut
 	r.Follower = c.reader.Follower >= 0
-	if r.Follower {
-		traffic = replica.ReplicationBytesOut
-	}
 	for i := range c.open {
 		c.open[i].replica.Count(replica.Fetches, 1)
 	}
@@ -48,15 +45,27 @@ func (c *fetchCall) count(r *rpc.Request) {
 	codes.Add(c.resp.ErrorCode)
 	for i := range c.resp.Topics {
 		for j := range c.resp.Topics[i].Partitions {
-			q := &c.resp.Topics[i].Partitions[j]
-			codes.Add(q.ErrorCode)
-			if s, ok := q.Source.(*records); ok {
-				s.from.Count(traffic, int64(s.Len()))
-				s.from.CountReassigned(replica.ReassignmentBytesOut, c.reader.Follower, int64(s.Len()))
-			}
+			codes.Add(c.resp.Topics[i].Partitions[j].ErrorCode)
 		}
 	}
 	codes.Flush()
+}
+
+func (c *fetchCall) countBytes(r *rpc.Request) {
+	for i := range c.resp.Topics {
+		for j := range c.resp.Topics[i].Partitions {
+			switch s, ok := c.resp.Topics[i].Partitions[j].Source.(*records); {
+			case !ok:
+			case c.reader.Follower >= 0:
+				s.from.Count(replica.ReplicationBytesOut, int64(s.Len()))
+				s.from.CountReassigned(replica.ReassignmentBytesOut, c.reader.Follower, int64(s.Len()))
+			case c.reader.Repairing && !c.reader.Standby: // a standby is a lasting load, like a consumer
+				s.from.Count(replica.BytesOut, int64(s.Len()))
+			default:
+				s.from.CountConsumed(r.Now, s.Len())
+			}
+		}
+	}
 }
 
 // countWrongMagic counts refused records if they have an old format.

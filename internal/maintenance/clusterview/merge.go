@@ -61,6 +61,7 @@ func (m *merger) finish() {
 	for i, key := range client.SortedPartitions(m.newest) {
 		m.Partitions, m.Index[key] = append(m.Partitions, m.partition(key)), i
 	}
+	m.sumTraffic()
 	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.
 	for id, r := range m.Reports {
 		for key := range r.Sizes {

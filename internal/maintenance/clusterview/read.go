@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/balance"
+	"github.com/highwater/highwater/internal/insight/rates"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
@@ -202,6 +203,7 @@ func (s Reader) readMoves(v *View) (map[kafka.TopicPartition]client.Reassignment
 func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	extension.Durability.SetIf(&req.UnknownTags, true)
+	extension.Traffic.SetIf(&req.UnknownTags, true)
 	resp, err := s.AskOnce(r.Link, req)
 	if err != nil {
 		return err
@@ -211,6 +213,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 		return NeedsACL("Describe", err)
 	}
 	r.durability = readDurability(dirs)
+	r.served = rates.Decode(extension.Traffic.Get(&dirs.UnknownTags))
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
 	extension.IgnoredMinISR.GetJSON(&dirs.UnknownTags, &r.ignoredMinISR)
 	extension.Losses.GetJSON(&dirs.UnknownTags, &r.losses)

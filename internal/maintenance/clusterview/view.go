@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/balance"
+	"github.com/highwater/highwater/internal/insight/rates"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/log/loss"
@@ -61,6 +62,7 @@ type Report struct {
 	digest        string           // see extension.TopicsDigest; Kafka sends none
 	safeguards    safeguard.Status
 	durability    durability
+	served        rates.Report // nil if it reports none, as Kafka does
 	losses        []loss.Loss
 	overloads     []admission.Overload
 	memory        admission.MemoryShortage // zero unless the broker reports one

@@ -126,6 +126,7 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	}
 	if !a.Duplicate && a.FirstOffset >= 0 {
 		r.Count(BytesIn, int64(v.InputBytes))
+		r.countWritten(now, v.InputBytes)
 		r.Count(MessagesIn, a.LastOffset-a.FirstOffset+1)
 		if v.Rebuilt {
 			r.Count(ConvertedMessagesIn, a.LastOffset-a.FirstOffset+1)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/rates"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/producer"
@@ -21,6 +22,7 @@ type Replica struct {
 	topicID   kafka.TopicID
 	openedEnd kafka.Offset // where the log ended when this process opened it
 	counters  *counters    // of the topic; nil unless Options.Count is set
+	served    rates.Source
 	// adding contains the replicas that a reassignment is adding, or is nil. It is for metrics.
 	adding atomic.Pointer[[]kafka.BrokerID]
 
@@ -288,6 +290,7 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 		return nil
 	}
 	r.countedISR = len(p.ISR)
+	r.served.Lead(now)
 	hw := min(r.highWatermark.Load(), end)
 	r.highWatermark.Store(hw)
 	r.leader = replication.NewLeader(replication.LeaderOptions{

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/insight/rates"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/storage"
@@ -152,6 +153,7 @@ type Set struct {
 
 	active  activeTopics // has its own lock
 	damaged damageReport // likewise
+	traffic rates.Table  // likewise
 }
 
 type topic struct {

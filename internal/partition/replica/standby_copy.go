@@ -130,6 +130,7 @@ func (c Copy) take(now time.Time, p Position, f Fetched, shorten func(*record.Va
 		}
 		if err == nil && v != nil && len(v.Batches) > 0 {
 			c.Count(ReplicationBytesIn, int64(v.InputBytes))
+			c.countWritten(now, v.InputBytes) // the source is this cluster's producer
 			_, err = appendCopy(now, log, v, f.source(log))
 		}
 		return err

@@ -119,6 +119,7 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 // resignLocked ends this broker's leadership. The appends that are waiting fail with why.
 func (r *Replica) resignLocked(why error) {
 	r.leader = nil
+	r.served.Follow()
 	r.unsynced.forgetEnds()
 	r.acks.fail(why)
 	r.unsynced.acks.fail(why)

@@ -3,6 +3,9 @@ package replica
 import (
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/insight/rates"
 )
 
 // movesRecords has a bit for each counter that makes its topic active.
@@ -55,3 +58,16 @@ func (s *Set) TakeTraffic(f func(topic string, growth Counts)) {
 		f(t.name, growth)
 	}
 }
+
+func (r *Replica) countWritten(now time.Time, bytes int) {
+	r.set.traffic.Add(&r.served, r.key(), now, int64(bytes), 0)
+}
+
+// CountConsumed counts bytes that were sent to a consumer.
+func (r *Replica) CountConsumed(now time.Time, bytes int) {
+	r.Count(BytesOut, int64(bytes))
+	r.set.traffic.Add(&r.served, r.key(), now, 0, int64(bytes))
+}
+
+// Served returns the recent traffic of clients, also in partitions that have left this broker.
+func (s *Set) Served(now time.Time) rates.Report { return s.traffic.Report(now) }
