@@ -50,7 +50,7 @@ func acknowledgeLossCommand(m *maintenance) error {
 	losses := slices.DeleteFunc(view.Losses(), func(l clusterview.Loss) bool { return !chosen(l.Loss) })
 	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(view.Reports)), func(id kafka.BrokerID) bool { return len(view.Reports[id].Dirs) > 0 })
 	if len(silent) == len(view.Reports) {
-		return errors.New("no broker has described its log directories; one must run, and the user needs the operation Alter on the cluster")
+		return errors.New("no broker has described its log directories; one must run, and the user needs Alter on the cluster")
 	}
 	if len(silent) > 0 {
 		m.Env.Printf("There is no answer from %s. If highwater doctor reports the loss again later, repeat the command.\n", namedNodes("broker", silent))

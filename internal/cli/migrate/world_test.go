@@ -196,7 +196,7 @@ func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := int(to.Port % 10)
-	if req, ok := req.(*kmsg.DescribeClusterRequest); ok {
+	if _, ok := req.(*kmsg.DescribeClusterRequest); ok {
 		if c.onStatus != nil {
 			c.onStatus()
 		}
