@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/insight/meter"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/readloop"
 	"github.com/highwater/highwater/internal/log/storage"
@@ -131,6 +132,9 @@ func (l *logDirs) openDir(path string) (*storage.Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+	l.devices.Find(path)
+	_, withheld := l.devices.FileSystem(path)
+	d.Space().SetWithheld(withheld)
 	for _, note := range d.TakeNotes() {
 		l.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
 	}
@@ -482,4 +486,19 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 func (l *logDirs) timeFlush() (end func()) {
 	start := time.Now()
 	return func() { l.flushes.Add(time.Since(start), 1) }
+}
+
+// nearlyFull reports whether all directories that take new replicas are nearly full.
+func (l *logDirs) nearlyFull() bool {
+	cordoned, found := l.cordoned(), false
+	for _, d := range l.forPartitions() {
+		if d.Err() != nil || slices.Contains(cordoned, d.ID) {
+			continue
+		}
+		if d.Space().UsedPercent() <= disk.NearlyFull {
+			return false
+		}
+		found = true
+	}
+	return found
 }

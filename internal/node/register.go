@@ -65,6 +65,7 @@ func (n *Node) createUplink(context.Context) error {
 		RequestTimeout: c.ControllerSocketTimeout(),
 		Controller:     n.askController,
 		Cordoned:       n.dirs.cordoned,
+		NearlyFull:     n.dirs.nearlyFull,
 		QuorumWaits:    func() bool { return len(n.watch.awaited(n.quorum.Status())) > 0 },
 		Log:            logging.Named(n.log, logging.Uplink),
 	})

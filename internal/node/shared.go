@@ -15,11 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quota/admission"
 	"github.com/highwater/highwater/internal/quota/budget"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // shared is the state that all parts of a node may read. They hold it instead of the Node, and only
 // the Node changes it.
 type shared struct {
+	devices  osfs.Devices // of the directories
 	id       kafka.BrokerID
 	log      *slog.Logger
 	hostName string          // name of this machine, if a listener advertises it; set by bind

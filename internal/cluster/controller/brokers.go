@@ -273,6 +273,7 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	p.failedDirs = slices.Clone(req.OfflineLogDirs)
 	c.takeLogEnds(&p.logEnds, extension.LogEnds.Get(&req.UnknownTags), x.Now)
 	p.damaged.take(req)
+	p.nearlyFull = extension.NearlyFull.IsSet(&req.UnknownTags)
 	var records []Record
 	switch next {
 	case stateFenced, stateShutdownNow:

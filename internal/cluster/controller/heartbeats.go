@@ -59,6 +59,7 @@ type heartbeatState struct {
 	failedDirs [][16]byte
 	logEnds    logEnds
 	damaged    damagedReplicas
+	nearlyFull bool // see placement_space.go
 }
 
 func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {

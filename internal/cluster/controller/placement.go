@@ -11,9 +11,10 @@ import (
 
 // usable is a broker that may receive replicas.
 type usable struct {
-	id     kafka.BrokerID
-	rack   *string
-	fenced bool
+	id         kafka.BrokerID
+	rack       *string
+	fenced     bool
+	nearlyFull bool
 }
 
 // placer distributes replicas like Kafka's StripedReplicaPlacer: first across the racks, then
@@ -35,6 +36,7 @@ type placer struct {
 	live   int
 	epoch  int
 	offset int
+	relief *relief // nil unless some brokers are nearly full, and others are not
 }
 
 type rack struct {
@@ -72,7 +74,7 @@ func (r *ring) next(epoch int) (kafka.BrokerID, bool) {
 }
 
 func newPlacer(random Rand, brokers []usable) *placer {
-	p := &placer{random: random}
+	p := &placer{random: random, relief: newRelief(random, brokers)}
 	for _, b := range brokers {
 		i := slices.IndexFunc(p.hashed, func(r *rack) bool { return sameText(r.name, b.rack) })
 		if i < 0 {
@@ -163,6 +165,9 @@ func (p *placer) place(factor int) []kafka.BrokerID {
 	}
 	p.epoch++
 	p.offset++
+	if p.relief != nil {
+		p.relief.apply(out)
+	}
 	return out
 }
 
@@ -221,7 +226,7 @@ func (c *Controller) usableBrokers() []usable {
 		if c.heart.shuttingDown(b.ID) || allCordoned(b.LogDirs, b.CordonedDirs) {
 			continue
 		}
-		out = append(out, usable{b.ID, b.Rack, b.Fenced})
+		out = append(out, usable{b.ID, b.Rack, b.Fenced, c.heart.nearlyFull(b.ID)})
 	}
 	return out
 }
@@ -230,7 +235,7 @@ func (c *Controller) usableBrokers() []usable {
 func (c *Controller) withStopping(brokers []usable) []usable {
 	for b := range c.Image().Brokers() {
 		if c.heart.shuttingDown(b.ID) && !allCordoned(b.LogDirs, b.CordonedDirs) {
-			brokers = append(brokers, usable{b.ID, b.Rack, true})
+			brokers = append(brokers, usable{b.ID, b.Rack, true, c.heart.nearlyFull(b.ID)})
 		}
 	}
 	return brokers

@@ -42,7 +42,7 @@ func TestPlacementIsKafkas(t *testing.T) {
 	}](t, "vectors/placement.jsonl.gz") {
 		var brokers []usable
 		for _, b := range c.Brokers {
-			brokers = append(brokers, usable{kafka.BrokerID(b.ID), b.Rack, b.Fenced})
+			brokers = append(brokers, usable{kafka.BrokerID(b.ID), b.Rack, b.Fenced, false})
 		}
 		s := &script{t, c.Random}
 		p := newPlacer(s, brokers)

@@ -38,6 +38,9 @@ type Options struct {
 	// are reported in each heartbeat. Nil means that the cluster's metadata.version doesn't support
 	// cordoned directories.
 	Cordoned func() []kafka.DirectoryID
+	// NearlyFull, if set, reports whether new partitions should avoid this broker.
+	// It must not wait for a disk.
+	NearlyFull func() bool
 	// QuorumWaits, if set, reports whether this node's controller waits for a missing voter.
 	QuorumWaits func() bool
 	Log         *slog.Logger
@@ -167,6 +170,7 @@ func (u *Uplink) send(q lifecycle.Request) {
 	if ready := u.ready.Load(); ready != nil {
 		extension.Prepared.Set(&hb.UnknownTags, *ready)
 	}
+	extension.NearlyFull.SetIf(&hb.UnknownTags, u.opts.NearlyFull != nil && u.opts.NearlyFull())
 	for _, d := range q.OfflineDirs {
 		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
 	}

@@ -27,6 +27,7 @@ var (
 	LogEnds         = field("BrokerHeartbeat", 18521)
 	Prepared        = field("BrokerHeartbeat", 18540)
 	DamagedReplicas = field("BrokerHeartbeat", 18530)
+	NearlyFull      = field("BrokerHeartbeat", 18550)
 	GiveUpCopies    = field("UnregisterBroker", 18519)
 	CleanStopExcept = field("BrokerRegistration", 18519)
 	CrashExcept     = field("BrokerRegistration", 18520)
@@ -45,6 +46,7 @@ var (
 	ConversionWaits = field("DescribeLogDirs", 18621)
 	Traffic         = field("DescribeLogDirs", 18690)
 	Disks           = field("DescribeLogDirs", 18691)
+	ControllerRacks = field("DescribeLogDirs", 18695)
 	Losses          = field("DescribeLogDirs", 18670)
 	TopicsDigest    = field("Metadata", 18519)
 	CompactedLog    = field("ListOffsets, partition", 18519)
@@ -90,6 +92,8 @@ const (
 	TieredEndingFeature = "highwater.tiered.ending"
 	// HandoverFeature says that a broker prepares for a planned change of leader when it is asked.
 	HandoverFeature = "highwater.handover"
+	// RackFeaturePrefix, followed by its broker.rack, is a feature of a dedicated controller.
+	RackFeaturePrefix = "highwater.rack:"
 	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
 	DisksRackPrefix = "highwater.disks:"
 	// UncommittedRack is the rack with which a repair also asks for uncommitted batches.

@@ -26,6 +26,7 @@ type Space struct {
 	held          atomic.Int64 // size of the reserve file; changed under mu
 	refused       atomic.Int64 // appends
 	resumes       atomic.Int64
+	withheld      atomic.Int64
 	last          atomic.Pointer[stat]
 
 	mu     sync.Mutex // held while the reserve file changes; no other lock is taken after it
@@ -57,6 +58,26 @@ type Usage struct {
 
 // Full reports whether the directory refuses producers' records because its disk lacks space.
 func (s *Space) Full() bool { return s.full.Load() }
+
+// NearlyFull is the used share of a disk, in percent, above which new replicas go elsewhere.
+const NearlyFull = 80
+
+// SetWithheld sets the free bytes that only root may use.
+func (s *Space) SetWithheld(bytes int64) { s.withheld.Store(bytes) }
+
+// UsedPercent returns the used share of the disk when it was last measured, as df counts it, or 0
+// if that is unknown. It doesn't access the disk.
+func (s *Space) UsedPercent() float64 {
+	last := s.last.Load()
+	switch {
+	case s.Full():
+		return 100
+	case last == nil || last.err != nil || last.total <= 0:
+		return 0
+	}
+	capacity := max(last.total-s.withheld.Load(), last.free, 1)
+	return 100 * float64(capacity-last.free) / float64(capacity)
+}
 
 // SetFull sets the state. A writer calls it when the disk has refused a write.
 func (s *Space) SetFull(full bool) { s.full.Store(full) }

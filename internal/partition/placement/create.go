@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -41,19 +43,29 @@ func (s *Dirs) Candidates(tp kafka.TopicPartition, p *metadata.Partition) ([]*Di
 	}
 	if len(out) > 1 {
 		out = slices.DeleteFunc(out, s.Cordoned)
-		count := make(map[*Dir]int, len(out))
+		type rank struct{ unfit, logs int }
+		ranks := make(map[*Dir]rank, len(out))
 		for _, d := range out {
-			count[d] = d.Count()
-			if d.Space().Full() || !s.opts.TakesChanges(d) {
-				count[d] += math.MaxInt32 // after all that are well
-			}
+			ranks[d] = rank{s.unfitness(d), d.Count()}
 		}
-		slices.SortStableFunc(out, func(a, b *Dir) int { return count[a] - count[b] })
+		slices.SortStableFunc(out, func(a, b *Dir) int {
+			return cmp.Or(cmp.Compare(ranks[a].unfit, ranks[b].unfit), cmp.Compare(ranks[a].logs, ranks[b].logs))
+		})
 	}
 	if len(out) == 0 {
 		return nil, errors.New("no log directory accepts new replicas")
 	}
 	return out, nil
+}
+
+// unfitness is 0 for a directory that is well and has free space. It grows in steps, so that the
+// directories of one nearly full disk still take turns.
+func (s *Dirs) unfitness(d *Dir) int {
+	if d.Space().Full() || !s.opts.TakesChanges(d) {
+		return math.MaxInt
+	}
+	const step = 5 // percent
+	return int(max(math.Ceil((d.Space().UsedPercent()-disk.NearlyFull)/step), 0))
 }
 
 // Replaceable reports whether broker id's replica can be copied from another broker, making an

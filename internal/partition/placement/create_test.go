@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // listedIn returns a partition that broker 2 leads, with broker 1 in the ISR.
@@ -75,4 +76,35 @@ func TestCreateRemembersLostEnd(t *testing.T) {
 	if end := l.Health().MissingEnd(); end != 9 {
 		t.Errorf("the missing end is %d", end)
 	}
+}
+
+func TestCandidatesAvoidNearlyFullDisks(t *testing.T) {
+	f := func(want string, usedPercent ...int) {
+		t.Helper()
+		var open []*Dir
+		for i, path := range []string{"/a", "/b", "/c"} {
+			w := &world{t: t, fsys: memfs.New()}
+			d := w.open(path)
+			file, err := w.fsys.Create("/filler")
+			w.must(err)
+			_, err = file.WriteAt(make([]byte, usedPercent[i]*10_000), 0)
+			w.must(err)
+			w.fsys.SetCapacity(1_000_000)
+			_, _, err = d.Space().Stat()
+			w.must(err)
+			open = append(open, d)
+		}
+		dirs, err := New(Options{ID: 1, Open: open, TakesChanges: func(*Dir) bool { return true }}).Candidates(tp, listedIn(kafka.DirUnassigned))
+		got := ""
+		for _, d := range dirs {
+			got += d.Name
+		}
+		if got != want || err != nil {
+			t.Errorf("%v: %s, %v; want %s", usedPercent, got, err, want)
+		}
+	}
+	f("/a/b/c", 79, 10, 50)
+	f("/b/c/a", 81, 79, 10)
+	f("/c/b/a", 94, 88, 82)
+	f("/a/b/c", 84, 83, 82)
 }

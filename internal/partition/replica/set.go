@@ -32,8 +32,8 @@ type TopicConfig struct {
 type Options struct {
 	ID kafka.BrokerID
 	// Dirs contains the log directories that could be opened. A new replica is placed in the one
-	// with the fewest logs, or in the first of several such directories. Set.Dirs has the current
-	// list.
+	// with the fewest logs among those that aren't nearly full, or in the first of several such
+	// directories. Set.Dirs has the current list.
 	Dirs     []*Dir
 	LostDirs []string      // absolute paths of the log directories that could not be opened
 	LagMax   time.Duration // replica.lag.time.max.ms
