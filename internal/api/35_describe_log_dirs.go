@@ -45,6 +45,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	if ignored := safeguard.IgnoredMinISROf(b.Image()); ignored.Files != nil {
 		extension.IgnoredMinISR.SetJSON(&resp.UnknownTags, ignored)
 	}
+	if racks := safeguard.ControllerRacks(b.Image()); len(racks) > 0 {
+		extension.ControllerRacks.SetJSON(&resp.UnknownTags, racks)
+	}
 	if overloads := b.Gates.Overloads(); len(overloads) > 0 {
 		extension.Overloads.SetJSON(&resp.UnknownTags, overloads)
 	}

@@ -126,7 +126,11 @@ func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range append(supportedFeatures(n.static.UnstableFeatureVersionsEnable()), safeguard.Feature) {
+	features := append(supportedFeatures(n.static.UnstableFeatureVersionsEnable()), safeguard.Feature)
+	if rack := n.static.BrokerRack(); rack != "" && !n.static.IsBroker {
+		features = append(features, safeguard.RackFeature(rack))
+	}
+	for _, f := range features {
 		rf := kmsg.NewControllerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)

@@ -4,7 +4,7 @@ import type { ComponentChildren as Children } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { describe, post, type Watched } from "./api";
 import { firstFew } from "./format";
-import type { Verdict } from "./types";
+import type { Harm, Verdict } from "./types";
 
 interface DialogProps {
   title: string;
@@ -117,7 +117,7 @@ export function Pending({ error }: { error?: string }) {
   );
 }
 
-function harm(risk: Verdict["risks"][number]): string {
+function harm(risk: Harm): string {
   return [
     risk.quorum && "the controllers would lose their majority",
     risk.offline && `${firstFew(risk.offline)} would go offline`,
@@ -129,6 +129,10 @@ function harm(risk: Verdict["risks"][number]): string {
 
 export function Safety({ step, judgement: { data: verdict, error } }: { step: string; judgement: Judgement }) {
   const reasons = verdict?.reasons ?? [];
+  const risks = [
+    ...(verdict?.risks ?? []).slice(0, 5).map((r) => `without node ${r.node}, ${harm(r)}`),
+    ...(verdict?.rackRisks ?? []).slice(0, 5).map((r) => `without rack ${r.rack}, ${harm(r)}`),
+  ];
   return (
     <div role="status" class={`notice safety ${verdict ? (verdict.safe ? "good" : "bad") : error ? "warn" : "plain"}`}>
       <strong>
@@ -144,15 +148,16 @@ export function Safety({ step, judgement: { data: verdict, error } }: { step: st
           {reasons.length > 5 && <li>and {reasons.length - 5} more</li>}
         </ul>
       )}
-      {verdict?.safe && <p>After that, one more failure would {verdict.risks.length > 0 ? "hurt:" : "not hurt."}</p>}
-      {verdict?.safe && verdict.risks.length > 0 && (
+      {verdict?.safe && <p>After that, one more failure would {risks.length > 0 ? "hurt:" : "not hurt."}</p>}
+      {verdict?.safe && risks.length > 0 && (
         <ul>
-          {verdict.risks.slice(0, 5).map((r) => (
-            <li key={r.node}>
-              without node {r.node}, {harm(r)}
-            </li>
+          {risks.map((text) => (
+            <li key={text}>{text}</li>
           ))}
         </ul>
+      )}
+      {verdict?.safe && verdict.votersWithoutRack && (
+        <p>The racks of these controllers are unknown: {verdict.votersWithoutRack.join(", ")}.</p>
       )}
     </div>
   );

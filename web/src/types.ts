@@ -299,7 +299,15 @@ export interface TextTable {
 export interface Verdict {
   safe: boolean;
   reasons: { kind: string; text: string }[];
-  risks: { node: number; quorum: boolean; offline?: string[]; noWrites?: string[] }[];
+  risks: (Harm & { node: number })[];
+  rackRisks?: (Harm & { rack: string })[];
+  votersWithoutRack?: number[];
+}
+
+export interface Harm {
+  quorum: boolean;
+  offline?: string[];
+  noWrites?: string[];
 }
 
 export interface Leadership {

@@ -27,10 +27,8 @@ func (c *command) prepare() error {
 		s.stores = c.mountedStores()
 	}
 	var at place
-	if id < firstController {
-		if err := c.retry(0, func() (err error) { at, err = c.locate(id); return err }); err != nil {
-			return err
-		}
+	if err := c.retry(0, func() (err error) { at, err = c.locate(id); return err }); err != nil {
+		return err
 	}
 	node := c.nodeProperties(id, at, s)
 	if _, err := validate(node); err != nil {
@@ -59,7 +57,7 @@ func (c *command) write(name string, properties map[string]string) error {
 	return os.WriteFile(c.path(configDir, name), []byte(text.String()), 0o600)
 }
 
-// locate finds a broker's rack, and the address at which clients outside of Kubernetes reach it.
+// locate finds a node's rack, and the address at which clients outside of Kubernetes reach it.
 func (c *command) locate(id kafka.BrokerID) (at place, err error) {
 	if c.RackLabel != "" {
 		var node struct{ Metadata objectMeta }
@@ -71,7 +69,7 @@ func (c *command) locate(id kafka.BrokerID) (at place, err error) {
 			return at, fmt.Errorf("the Kubernetes node %s has no label %s; add it, or change racks.label", c.getenv("NODE_NAME"), c.RackLabel)
 		}
 	}
-	if c.ExternalType == "" {
+	if c.ExternalType == "" || id >= firstController {
 		return at, nil
 	}
 	var s service

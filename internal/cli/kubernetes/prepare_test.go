@@ -39,11 +39,11 @@ func TestPrepare(t *testing.T) {
 	f("k-0", "correct the chart's value config")
 
 	w.release.Config, w.release.Separate, w.release.RackLabel = nil, true, "zone"
-	f("k-controller-1", "", "node.id=9001", "process.roles=controller", "broker.rack=")
 	w.objects["host"] = `{}`
 	f("k-0", "has no label zone")
 	w.objects["host"] = `{"metadata": {"labels": {"zone": "north"}}}`
 	f("k-0", "", "process.roles=broker", "broker.rack=north")
+	f("k-controller-1", "", "node.id=9001", "process.roles=controller", "broker.rack=north")
 
 	w.release.ExternalType, w.objects["k-1-external"] = "NodePort", `{"spec": {"ports": [{"port": 9094, "nodePort": 30001}]}}`
 	f("k-1", "", "advertised.listeners=EXTERNAL://127.0.0.1:30001")

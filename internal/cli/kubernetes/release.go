@@ -215,9 +215,9 @@ func (r *release) nodeProperties(id kafka.BrokerID, at place, s secrets) map[str
 		if at.external != "" {
 			listen("EXTERNAL", externalPort, at.external)
 		}
-		if at.rack != "" {
-			p["broker.rack"] = at.rack
-		}
+	}
+	if at.rack != "" {
+		p["broker.rack"] = at.rack
 	}
 	// Without separate controllers, every node is one. So no node ever has to change its roles.
 	if id >= firstController || !r.Separate {

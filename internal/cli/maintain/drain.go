@@ -36,6 +36,7 @@ func RunDrain(e *tool.Env) int { return runMaintenance(e, drainCommand) }
 
 func drainCommand(base *maintenance) error {
 	undo := base.Flag("undo", "Let the brokers accept new replicas again. This moves nothing back; highwater balance does.")
+	base.addOutageOption()
 	m, err := newMover(base, aboutDrain)
 	if err != nil {
 		return err
@@ -47,6 +48,9 @@ func drainCommand(base *maintenance) error {
 	if len(ids) == 0 {
 		return errors.New("name the brokers by their ids, for example: highwater drain 3")
 	}
+	if m.Has(undo) && m.Has(m.acceptOutage) {
+		return errors.New("--undo causes no outage; leave out --accept-outage")
+	}
 	if err := m.connect(); err != nil {
 		return err
 	}
@@ -56,6 +60,9 @@ func drainCommand(base *maintenance) error {
 	}
 	if m.Has(undo) {
 		return m.undoDrain(v, ids)
+	}
+	if err := m.checkAcceptedTopics(v); err != nil {
+		return err
 	}
 	return m.drain(v, ids)
 }

@@ -29,6 +29,9 @@ type maintenance struct {
 
 	bootstrap, commandConfig, verbose *tool.Option
 	yes, force, dryRun                *tool.Option // nil in commands that change nothing
+	acceptOutage                      *tool.Option // nil except in drain and roll
+
+	accepted map[safety.Reason]bool // the outages that were printed
 
 	reported time.Time // when progress last printed a line
 	// resume tells the operator how to continue after an error or an interrupt.
@@ -47,6 +50,9 @@ type change struct {
 	State     changeState     `json:"state"`
 	Reasons   []safety.Reason `json:"reasons"` // why it isn't safe, even if it was forced
 	Unchecked []string        `json:"unchecked"`
+
+	RackRisks         []safety.RackRisk `json:"rackRisks,omitempty"`
+	VotersWithoutRack []kafka.BrokerID  `json:"votersWithoutRack,omitempty"`
 }
 
 type changeState string
@@ -196,6 +202,16 @@ func nodeIDs(args []string) (ids []kafka.BrokerID, err error) {
 	return ids, nil
 }
 
+// checkTopicsExist returns an error if an option names a topic that the view lacks.
+func checkTopicsExist(option string, topics []string, v *clusterview.View) error {
+	for _, topic := range topics {
+		if _, exists := v.Partition(kafka.TopicPartition{Topic: topic}); !exists {
+			return fmt.Errorf("%s: topic %q does not exist; highwater topics --list has the names", option, topic)
+		}
+	}
+	return nil
+}
+
 // printList prints indented lines: the first twenty, or all with --verbose.
 func (m *maintenance) printList(lines []string) {
 	for i, line := range lines {
@@ -251,8 +267,24 @@ func invalidStep(v safety.Verdict) error {
 	return nil
 }
 
-// permit ends the command unless a step is safe or forced.
+// noteRacks prints and reports what the loss of a rack would do to a plan.
+func (m *maintenance) noteRacks(title string, v safety.Verdict) {
+	m.change.RackRisks, m.change.VotersWithoutRack = v.RackRisks, v.VotersWithoutRack
+	m.section(title, m.rackLines(v.RackRisks))
+	m.printVotersWithoutRack(v.VotersWithoutRack)
+}
+
+// permit ends the command unless a plan is safe or forced, or its outages are accepted.
 func (m *maintenance) permit(step string, v safety.Verdict) error {
+	if step != continueStep && !v.Has(safety.Invalid) && !v.Has(safety.Impossible) {
+		m.noteRacks("After that, the loss of a rack would hurt:", v)
+	}
+	return m.permitStep(step, v)
+}
+
+// permitStep is permit without the risks.
+func (m *maintenance) permitStep(step string, v safety.Verdict) error {
+	v = m.withoutAcceptedOutages(step, v)
 	if step != continueStep {
 		m.printUnchecked(v)
 		for _, text := range v.Unchecked {
@@ -276,7 +308,7 @@ func (m *maintenance) permit(step string, v safety.Verdict) error {
 	m.Env.Printf("It is not safe to %s:\n", step)
 	m.printReasons(v)
 	if !m.Has(m.force) {
-		m.Env.Println("Refused. Remove the cause, or accept the consequences with --force.")
+		m.printRefusal(v)
 		return tool.Exit(1)
 	}
 	m.Env.Println("Accepted because of --force.")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -66,6 +67,7 @@ func RunRoll(e *tool.Env) int { return runMaintenance(e, rollCommand) }
 func rollCommand(m *maintenance) (err error) {
 	m.addChangeOptions("Restart a node although partitions then go offline or refuse writes with acks=all, the controllers lose their majority, or its end can't be watched. " +
 		"Don't wait for replicas that were behind from the start. If a node doesn't return, the records that only it has are lost.")
+	m.addOutageOption()
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
 	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default(safety.RestartPause.String())
@@ -98,12 +100,15 @@ func rollCommand(m *maintenance) (err error) {
 	if r.first, err = m.view(true); err != nil {
 		return err
 	}
+	if err := m.checkAcceptedTopics(r.first); err != nil {
+		return err
+	}
 	if err := m.mayElect(); err != nil {
 		return fmt.Errorf("check the right to elect leaders: %w", err)
 	}
 	if len(ids) == 0 {
 		ids = r.first.restartOrder()
-		for _, id := range r.first.nodes() {
+		for _, id := range r.first.Nodes() {
 			if !slices.Contains(ids, id) {
 				r.report.LeftOut = append(r.report.LeftOut, id)
 				r.Env.Printf("Broker %d is down and is left out.\n", id)
@@ -120,18 +125,6 @@ func rollCommand(m *maintenance) (err error) {
 	return r.roll(ids)
 }
 
-// nodes returns all brokers and voters.
-func (v *clusterView) nodes() (ids []kafka.BrokerID) {
-	for _, b := range v.Brokers {
-		ids = append(ids, b.ID)
-	}
-	for _, voter := range v.Voters {
-		ids = append(ids, voter.ID)
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids)
-}
-
 // up reports whether a node works in all of its roles.
 func (v *clusterView) up(id kafka.BrokerID) bool {
 	b, registered := v.Broker(id)
@@ -145,7 +138,7 @@ func (v *clusterView) up(id kafka.BrokerID) bool {
 // brokers that are down.
 func (v *clusterView) restartOrder() []kafka.BrokerID {
 	active := kafka.BrokerID(v.Quorum.LeaderID)
-	return append(slices.DeleteFunc(v.nodes(), func(id kafka.BrokerID) bool {
+	return append(slices.DeleteFunc(v.Nodes(), func(id kafka.BrokerID) bool {
 		b, registered := v.Broker(id)
 		return id == active || (registered && !b.Live)
 	}), active)
@@ -192,11 +185,15 @@ func (r *roller) plan(ids []kafka.BrokerID) error {
 	}
 	r.Env.Printf("Plan: restart %s, one at a time.\n", tool.Many(len(ids), "node"))
 	r.printList(lines)
+	r.noteRacks("During some of these restarts, the loss of a rack would hurt:", mergeRackRisks(verdicts))
 	for i, id := range ids {
 		if !r.first.up(id) {
 			r.Env.Printf("Node %d is not in service. If it doesn't run, start it first.\n", id)
 		}
-		if err := r.permit(fmt.Sprint("stop node ", id), verdicts[i]); err != nil {
+		if err := r.permitStep(fmt.Sprint("stop node ", id), verdicts[i]); err != nil {
+			if own, all := r.outageTopics(verdicts[i]), r.outageTopics(verdicts...); len(all) > len(own) {
+				r.Env.Printf("All restarts together need that for %s.\n", r.someOf(all))
+			}
 			return err
 		}
 	}
@@ -204,6 +201,32 @@ func (r *roller) plan(ids []kafka.BrokerID) error {
 		r.Env.Printf("The first restart has to wait, because %s. --force ignores what is out of sync now.\n", missing)
 	}
 	return nil
+}
+
+// mergeRackRisks returns a verdict with the harm that each rack's loss does in any of the steps.
+func mergeRackRisks(steps []safety.Verdict) (merged safety.Verdict) {
+	byRack := map[string]*safety.RackRisk{}
+	for _, v := range steps {
+		merged.VotersWithoutRack = v.VotersWithoutRack
+		for _, r := range v.RackRisks {
+			sum := cmp.Or(byRack[r.Rack], &safety.RackRisk{Rack: r.Rack, Nodes: r.Nodes})
+			sum.Quorum = sum.Quorum || r.Quorum
+			sum.Offline, sum.NoWrites = append(sum.Offline, r.Offline...), append(sum.NoWrites, r.NoWrites...)
+			byRack[r.Rack] = sum
+		}
+	}
+	for _, rack := range slices.Sorted(maps.Keys(byRack)) {
+		r := byRack[rack]
+		slices.Sort(r.Offline)
+		slices.Sort(r.NoWrites)
+		r.Offline = slices.Compact(r.Offline)
+		r.NoWrites = slices.DeleteFunc(slices.Compact(r.NoWrites), func(name string) bool {
+			_, worse := slices.BinarySearch(r.Offline, name)
+			return worse
+		})
+		merged.RackRisks = append(merged.RackRisks, *r)
+	}
+	return merged
 }
 
 func (r *roller) roll(ids []kafka.BrokerID) error {
@@ -221,7 +244,7 @@ func (r *roller) roll(ids []kafka.BrokerID) error {
 			}
 		}
 		if !r.Has(r.force) {
-			if err := r.permit(fmt.Sprint("stop node ", id), safety.Stop(&v.Cluster, id)); err != nil {
+			if err := r.permitStep(fmt.Sprint("stop node ", id), safety.Stop(&v.Cluster, id)); err != nil {
 				return err
 			}
 		}
@@ -392,7 +415,7 @@ func (r *roller) awaitSync(restarted kafka.BrokerID) (v *clusterView, err error)
 // missing says why the next node can't be restarted yet, or returns "".
 func (r *roller) missing(v *clusterView, restarted kafka.BrokerID) string {
 	force := r.Has(r.force)
-	for _, id := range r.first.nodes() {
+	for _, id := range r.first.Nodes() {
 		// A broker that was down from the start matters only if it has replicas.
 		if !v.up(id) && (id == restarted || r.first.up(id) || (v.Votes(id) && !force)) {
 			return fmt.Sprintf("node %d is not in service", id)

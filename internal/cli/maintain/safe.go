@@ -15,19 +15,21 @@ import (
 )
 
 const safeSteps = `  highwater safe stop NODE…
+  highwater safe stop --rack RACK
   highwater safe drain BROKER…
   highwater safe reassign FILE           (the JSON file of kafka-reassign-partitions)
   highwater safe remove-controller NODE
   highwater safe min-isr N [TOPIC…]      (min.insync.replicas; all topics if none is named)`
 
-const aboutSafe = "Says whether a step is safe now, and whether one more failure after it would hurt. Changes nothing.\n\n" + safeSteps
+const aboutSafe = "Says whether a step is safe now, and whether the failure of one more node or rack after it would hurt. Changes nothing.\n\n" + safeSteps
 
 const safeStatus = "\n\nThe exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n"
 
 var aboutSafeSteps = map[string]string{
 	"stop": `Says whether all partitions stay writable, and the controllers keep their majority, if these nodes stop. Changes nothing.
 
-  highwater safe stop 3 --bootstrap-server HOST:PORT && sudo systemctl stop highwater`,
+  highwater safe stop 3 --bootstrap-server HOST:PORT && sudo systemctl stop highwater
+  highwater safe stop --rack zone-a --bootstrap-server HOST:PORT`,
 	"drain": `Says whether the other brokers can take all replicas of these brokers. Changes nothing.
 
   highwater safe drain 3 4 --bootstrap-server HOST:PORT`,
@@ -59,10 +61,17 @@ func safeCommand(m *maintenance) error {
 }
 
 func (m *maintenance) judgeStep(asJSON *tool.Option) error {
+	var rack *tool.Option
+	if m.Command == "stop" {
+		rack = m.Value("rack", "name", "Stop all brokers and controllers with this broker.rack. Can be repeated.")
+	}
 	if err := m.parseArgs(aboutSafeSteps[m.Command] + safeStatus); err != nil {
 		return err
 	}
 	step, err := parseSafeStep(append([]string{m.Command}, m.Rest...))
+	if m.Has(rack) {
+		step, err = parseRackStep(m.All(rack), m.Rest)
+	}
 	if err != nil {
 		return err
 	}
@@ -76,6 +85,9 @@ func (m *maintenance) judgeStep(asJSON *tool.Option) error {
 	v := step.judge(&view.Cluster)
 	if err := invalidStep(v); err != nil {
 		return err
+	}
+	if m.Has(rack) {
+		step.text += " (" + namedNodes("node", view.NodesIn(m.All(rack)...)) + ")"
 	}
 	if !m.Has(asJSON) {
 		m.printVerdict(step.text, v)
@@ -120,6 +132,15 @@ func parseSafeStep(words []string) (*safeStep, error) {
 	return nil, usage
 }
 
+func parseRackStep(racks, nodes []string) (*safeStep, error) {
+	ids, err := nodeIDs(nodes)
+	text := tool.Plural("rack ", "racks ", len(racks)) + strings.Join(racks, ", ")
+	if len(ids) > 0 {
+		text = namedNodes("node", ids) + " and " + text
+	}
+	return &safeStep{"stop " + text, true, func(c *safety.Cluster) safety.Verdict { return safety.StopRacks(c, racks, ids...) }}, err
+}
+
 func readMoveFile(path string) (moves []safety.Move, err error) {
 	text, err := admin.ReadJSONFile(path)
 	if err != nil {
@@ -153,22 +174,42 @@ func (m *maintenance) printVerdict(step string, v safety.Verdict) {
 	m.printUnchecked(v)
 	var lines []string
 	for _, r := range v.Risks {
-		var harm []string
-		if r.Quorum {
-			harm = append(harm, "the controllers would lose their majority")
-		}
-		if len(r.Offline) > 0 {
-			harm = append(harm, m.someOf(r.Offline)+" would go offline")
-		}
-		if len(r.NoWrites) > 0 {
-			harm = append(harm, m.someOf(r.NoWrites)+" would stop accepting writes")
-		}
-		lines = append(lines, fmt.Sprintf("without node %d, %s", r.Node, strings.Join(harm, "; ")))
+		lines = append(lines, fmt.Sprintf("without node %d, %s", r.Node, m.harm(r.Quorum, r.Offline, r.NoWrites)))
 	}
+	lines = append(lines, m.rackLines(v.RackRisks)...)
 	if len(lines) > 0 {
 		m.Env.Println("After that, one more failure would hurt:")
-		m.printList(lines)
+		m.printList(lines[:len(v.Risks)])
+		m.printList(lines[len(v.Risks):]) // many nodes must not hide the racks
 	} else if v.Safe {
 		m.Env.Println("After that, one more failure would not hurt.")
+	}
+	m.printVotersWithoutRack(v.VotersWithoutRack)
+}
+
+func (m *maintenance) harm(quorum bool, offline, noWrites []string) string {
+	var harm []string
+	if quorum {
+		harm = append(harm, "the controllers would lose their majority")
+	}
+	if len(offline) > 0 {
+		harm = append(harm, m.someOf(offline)+" would go offline")
+	}
+	if len(noWrites) > 0 {
+		harm = append(harm, m.someOf(noWrites)+" would stop accepting writes")
+	}
+	return strings.Join(harm, "; ")
+}
+
+func (m *maintenance) rackLines(risks []safety.RackRisk) (lines []string) {
+	for _, r := range risks {
+		lines = append(lines, fmt.Sprintf("without rack %s, %s", tool.Printable(r.Rack), m.harm(r.Quorum, r.Offline, r.NoWrites)))
+	}
+	return lines
+}
+
+func (m *maintenance) printVotersWithoutRack(ids []kafka.BrokerID) {
+	if len(ids) > 0 {
+		m.Env.Printf("The loss of a rack was tried without counting %s, whose broker.rack is unknown.\n", namedNodes("controller", ids))
 	}
 }

@@ -215,6 +215,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	r.durability = readDurability(dirs)
 	r.served = rates.Decode(extension.Traffic.Get(&dirs.UnknownTags))
 	extension.Safeguards.GetJSON(&dirs.UnknownTags, &r.safeguards)
+	extension.ControllerRacks.GetJSON(&dirs.UnknownTags, &r.controllerRacks)
 	extension.IgnoredMinISR.GetJSON(&dirs.UnknownTags, &r.ignoredMinISR)
 	extension.Losses.GetJSON(&dirs.UnknownTags, &r.losses)
 	extension.Overloads.GetJSON(&dirs.UnknownTags, &r.overloads)

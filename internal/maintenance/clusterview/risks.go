@@ -42,7 +42,48 @@ func (v *View) Risks() []Notice {
 		}
 		all.suspect(ids, "Controllers that the quorum can't do without", "No leader is elected while one of them is down. Run three controllers.")
 	}
+	v.noticeRackRisks(&all)
 	return append(all, v.durabilityRisks()...)
+}
+
+// noticeRackRisks tries the loss of each rack while all nodes are well. It leaves out what another
+// risk names, and the writes that highwater.min.insync.racks is meant to stop.
+func (v *View) noticeRackRisks(all *notices) {
+	if len(v.AllRacks()) < 2 {
+		return
+	}
+	well := safety.Cluster{ControllerRacks: v.ControllerRacks}
+	for _, b := range v.Brokers {
+		well.Brokers = append(well.Brokers, safety.Broker{ID: b.ID, Rack: b.Rack, Live: true})
+	}
+	if len(v.Voters) >= 3 {
+		for _, voter := range v.Voters {
+			well.Voters = append(well.Voters, safety.Voter{ID: voter.ID, Live: true})
+		}
+	}
+	for _, p := range v.Partitions {
+		if target := p.Target(); p.MinISR < len(target) {
+			well.Partitions = append(well.Partitions, safety.Partition{ID: p.ID, Leader: target[0], Replicas: target, ISR: target, MinISR: p.MinISR})
+		}
+	}
+	for _, r := range well.RackRisks() {
+		all.suspect(r.NoWrites, fmt.Sprintf("Partitions that would stop accepting writes without rack %q", r.Rack),
+			"Too many of their replicas are in it. highwater balance spreads them, if there are enough racks with brokers.")
+		if r.Quorum {
+			voters := slices.DeleteFunc(r.Nodes, func(id kafka.BrokerID) bool { return !v.Votes(id) })
+			all.suspect(idTexts(voters), fmt.Sprintf("Controllers in rack %q, which the quorum can't do without", r.Rack),
+				"No leader is elected while that rack is down. Run the controllers in three racks.")
+		}
+	}
+	all.suspect(idTexts(well.VotersWithoutRack()), "Controllers whose rack is unknown",
+		"The loss of one rack may take their majority. Set broker.rack in their files, and restart them.")
+}
+
+func idTexts(ids []kafka.BrokerID) (texts []string) {
+	for _, id := range ids {
+		texts = append(texts, fmt.Sprint(id))
+	}
+	return texts
 }
 
 // topicsWhere returns the sorted names of the topics in which a partition meets a condition.

@@ -2,6 +2,7 @@ package clusterview
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -38,4 +39,28 @@ func TestRisks(t *testing.T) {
 	f("Topics that need all of their replicas for min.insync.replicas[t]", func(_ *View, p *safety.Partition) { p.MinISR = 3 })
 	f("Topics with all replicas of a partition in one rack[t]", func(_ *View, p *safety.Partition) { p.Replicas = ids{1, 2, 4} })
 	f("Controllers that the quorum can't do without[1 2]", func(v *View, _ *safety.Partition) { v.Voters = v.Voters[:2] })
+}
+
+func TestRackRisks(t *testing.T) {
+	type racks = map[kafka.BrokerID]string
+	f := func(want string, controllers racks, replicas ...kafka.BrokerID) {
+		t.Helper()
+		v := &View{}
+		v.Brokers = []safety.Broker{{ID: 1, Rack: "a"}, {ID: 2, Rack: "b"}, {ID: 3, Rack: "c"}, {ID: 4, Rack: "a"}}
+		v.Voters, v.ControllerRacks = []safety.Voter{{ID: 1}, {ID: 8}, {ID: 9}}, controllers
+		v.Partitions = []safety.Partition{{ID: kafka.TopicPartition{Topic: "t"}, Replicas: replicas, MinISR: 2}}
+		var got []string
+		for _, n := range v.Risks() {
+			got = append(got, fmt.Sprint(n.Title, n.Names))
+		}
+		if strings.Join(got, "; ") != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	spread := racks{8: "b", 9: "d"}
+	f("", spread, 1, 2, 3)
+	f(`Partitions that would stop accepting writes without rack "a"[t-0]`, spread, 1, 2, 4)
+	f("Topics that need all of their replicas for min.insync.replicas[t]", spread, 1, 2)
+	f(`Controllers in rack "a", which the quorum can't do without[1 8]`, racks{8: "a", 9: "b"}, 1, 2, 3)
+	f("Controllers whose rack is unknown[8 9]", nil, 1, 2, 3)
 }

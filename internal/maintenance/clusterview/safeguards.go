@@ -15,8 +15,10 @@ import (
 
 func (v *View) mergeSafeguards() {
 	v.Racks = kafka.RackRule{Racks: map[kafka.BrokerID]string{}}
+	v.ControllerRacks = map[kafka.BrokerID]string{}
 	for _, b := range v.Brokers {
 		v.Racks.Racks[b.ID] = b.Rack
+		maps.Copy(v.ControllerRacks, v.Reports[b.ID].controllerRacks)
 		s := v.Reports[b.ID].safeguards
 		if n := int(s.Value(safeguard.MinRacksKey).Int); s.On != nil && n > v.Racks.Min {
 			v.Safeguards, v.Racks.Min = s, n

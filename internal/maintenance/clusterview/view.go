@@ -70,6 +70,8 @@ type Report struct {
 	converting    admission.MemoryShortage                    // likewise, for the conversions for old consumers
 	backlogs      map[kafka.TopicPartition]balance.Backlog    // Kafka reports none
 	remote        map[kafka.TopicPartition]tieredmsg.Findings // only those with a finding
+
+	controllerRacks map[kafka.BrokerID]string
 }
 
 // Partition returns the state of a partition, if it exists.

@@ -17,6 +17,8 @@ type Cluster struct {
 	// Voters are the members of the controller quorum. Without them, no step is safe.
 	Voters []Voter
 	Reach  Reach
+	// ControllerRacks has the known racks of the controllers that are no brokers.
+	ControllerRacks map[kafka.BrokerID]string
 	// StaticVoters is true at kraft.version 0, where voters can't be removed.
 	StaticVoters bool
 	Racks        kafka.RackRule

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -14,6 +15,9 @@ type Verdict struct {
 	Reasons []Reason `json:"reasons"` // empty if the step is safe
 	// Risks lists the nodes whose failure after the step would hurt. They don't make it unsafe.
 	Risks []Risk `json:"risks"`
+	// RackRisks does the same for racks. It can't count the VotersWithoutRack.
+	RackRisks         []RackRisk       `json:"rackRisks,omitempty"`
+	VotersWithoutRack []kafka.BrokerID `json:"votersWithoutRack,omitempty"`
 	// Unchecked names what the verdict doesn't cover, because the cluster doesn't reveal it or
 	// only the operator can judge it.
 	Unchecked []string `json:"unchecked,omitempty"`
@@ -54,6 +58,31 @@ func (v Verdict) Has(kind Kind) bool {
 	return slices.ContainsFunc(v.Reasons, func(r Reason) bool { return r.Kind == kind })
 }
 
+// OutageOf returns the topic of a partition that would go offline or refuse writes. For any other
+// reason, it returns "".
+func (r Reason) OutageOf() (topic string) {
+	if r.Kind != Offline && r.Kind != NoWrites {
+		return ""
+	}
+	return r.Partition[:max(strings.LastIndexByte(r.Partition, '-'), 0)]
+}
+
+// AcceptOutage returns the verdict for an operator who accepts the outage of some topics, and the
+// reasons that no longer count.
+func (v Verdict) AcceptOutage(topics []string) (rest Verdict, accepted []Reason) {
+	rest = v
+	rest.Reasons = []Reason{}
+	for _, r := range v.Reasons {
+		if topic := r.OutageOf(); topic != "" && slices.Contains(topics, topic) {
+			accepted = append(accepted, r)
+		} else {
+			rest.Reasons = append(rest.Reasons, r)
+		}
+	}
+	rest.Safe = len(rest.Reasons) == 0
+	return rest, accepted
+}
+
 // trial is a step tried on a copy of the cluster. Partitions have the same index in both.
 type trial struct {
 	before, after *Cluster
@@ -64,6 +93,7 @@ type trial struct {
 
 func newTrial(c *Cluster) *trial {
 	after := &Cluster{Brokers: slices.Clone(c.Brokers), Partitions: slices.Clone(c.Partitions), Voters: slices.Clone(c.Voters), Reach: c.Reach, Racks: c.Racks}
+	after.ControllerRacks = c.ControllerRacks
 	return &trial{before: c, after: after, moved: map[int]bool{}, reasons: []Reason{}}
 }
 
@@ -86,7 +116,8 @@ func (t *trial) verdict() Verdict {
 	for i := range t.after.Partitions {
 		t.checkPartition(i)
 	}
-	return Verdict{Safe: len(t.reasons) == 0, Reasons: t.reasons, Risks: t.risks(), Unchecked: t.unchecked}
+	return Verdict{Safe: len(t.reasons) == 0, Reasons: t.reasons, Risks: t.risks(), Unchecked: t.unchecked,
+		RackRisks: t.after.rackRisks(t.moved), VotersWithoutRack: t.after.VotersWithoutRack()}
 }
 
 func (t *trial) checkPartition(i int) {

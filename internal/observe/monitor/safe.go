@@ -37,8 +37,13 @@ func (m *Monitor) checks() map[string]observe.Check {
 		"/health":   m.health,
 		"/profiles": profiles,
 		"/safe/stop": m.safe(func(p *parameters) judge {
-			ids := p.takeIDs("broker")
-			return func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }
+			racks := p.left["rack"] // a name may have a comma
+			delete(p.left, "rack")
+			var ids []kafka.BrokerID
+			if len(racks) == 0 || p.left.Has("broker") {
+				ids = p.takeIDs("broker")
+			}
+			return func(c *safety.Cluster) safety.Verdict { return safety.StopRacks(c, racks, ids...) }
 		}),
 		"/safe/drain": m.safe(func(p *parameters) judge {
 			ids := p.takeIDs("broker")
@@ -141,6 +146,7 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 
 func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) (*safety.Cluster, error) {
 	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0, Racks: safeguard.RackRule(image)}
+	c.ControllerRacks = safeguard.ControllerRacks(image)
 	for _, v := range voters {
 		b := image.Broker(v.ID)
 		stopping := b != nil && b.ShuttingDown && !b.Fenced
