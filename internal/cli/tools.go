@@ -78,6 +78,7 @@ func tasks() []task {
 			{Name: "lag", Summary: "show how far each group is behind, and why", Run: maintain.RunLag, Own: true},
 			{Name: "doctor", Summary: "find what is wrong with brokers, disks, partitions and the quorum", Run: maintain.RunDoctor, Own: true},
 			{Name: "clients", Summary: "list who uses the cluster, a topic or a group, busiest first", Run: maintain.RunClients, Own: true},
+			{Name: "top", Summary: "rank brokers, topics and partitions by traffic or size", Run: maintain.RunTop, Own: true},
 			{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},
 			{Name: "log-dirs", Summary: "describe the log directories of brokers", Run: admin.RunLogDirs},
 			{Name: "replica-verification", Summary: "check that the replicas of partitions have the same records", Run: admin.RunReplicaVerification},

@@ -41,6 +41,13 @@ func TestMaintenanceArguments(t *testing.T) {
 	f(RunRoll, "--restart true", "{id} or {host}")
 	f(RunRoll, "--restart {id} --timeout 5", "such as 90s")
 	f(RunDoctor, "--force", "--help")
+	f(RunSafe, "drain 1 --rack a", "--help")
+	f(RunSafe, "stop --rack a b", `"b" is not a node id`)
+	f(RunBalance, "--accept-outage a", "--help")
+	f(RunDrain, "1 --undo --accept-outage a", "leave out --accept-outage")
+	f(RunTop, "--by age", "traffic or size")
+	f(RunTop, "--limit 0", "positive number")
+	f(RunTop, "orders", "--topic")
 }
 
 func TestRestartCommand(t *testing.T) {
