@@ -101,7 +101,9 @@ func (r *row) reach() map[string]bool {
 				p := packages[i].path
 				if (p == n || (deep && (p == parent || strings.HasPrefix(p, parent+"/")))) && !all[p] {
 					all[p] = true
-					add(packages[i].from)
+					if p != callTable {
+						add(packages[i].from)
+					}
 				}
 			}
 		}

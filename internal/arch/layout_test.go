@@ -40,6 +40,10 @@ var subjects = map[string]string{
 // base lists the folders that count as one subject, below all others.
 const base = "invariant duration backoff kafka kerr codec config vfs schema record metadata quota java"
 
+// callTable names the messages of all subjects, and any subject may send or serve them. A package
+// that imports it doesn't get its imports.
+const callTable = "internal/api/calls"
+
 // subjectOf returns the subject of a package below the module's root, or "" if it has none.
 func subjectOf(pkg string) string {
 	if pkg == "docs" { // it only has the manual's pages
@@ -72,7 +76,7 @@ func TestSubjects(t *testing.T) {
 			continue
 		}
 		for _, from := range strings.Fields(r.from) {
-			if other := subjectOf(from); !mayUse(subject, other) {
+			if other := subjectOf(from); from != callTable && !mayUse(subject, other) {
 				t.Errorf("%s may import %s, but %s is not below %s", r.path, from, other, subject)
 			}
 		}

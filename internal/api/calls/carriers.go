@@ -11,7 +11,7 @@ import (
 type carrier struct {
 	name  string // Kafka's name of the API
 	empty func() kmsg.Request
-	// unknown is the error with which Kafka refuses the empty request on some listener. It may be nil.
+	// unknown, if not nil, is the error with which one of Kafka's listeners refuses it.
 	unknown error
 }
 
@@ -30,7 +30,7 @@ var (
 		req.StatesFilter = []string{"Dead"} // no group has this state
 		return req
 	}}
-	alterPartition = &carrier{name: "AlterPartition", unknown: kerr.StaleBrokerEpoch, empty: func() kmsg.Request {
+	alterPartition = &carrier{name: "AlterPartition", empty: func() kmsg.Request {
 		req := kmsg.NewPtrAlterPartitionRequest()
 		req.Version, req.BrokerID = req.MaxVersion(), int32(kafka.NoBroker)
 		return req

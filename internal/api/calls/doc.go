@@ -6,7 +6,7 @@
 //
 //   - A node checks the permission and the size before it decodes the query.
 //   - A refusal is the carrier's error code. A caller sees a denial as ErrDenied.
-//   - A node that doesn't know the call gives extension.ErrUnsupported.
+//   - A node that doesn't know the call gives extension.ErrUnsupported, except for KeptOutcome.
 //
 // Start reading at table.go. The package has no goroutines.
 package calls

@@ -129,6 +129,7 @@ var (
 	AdoptTiered = add(Call[safeguard.Adoption, Done]{
 		Row: Row{Name: "AdoptTiered", carrier: alterReassignments, tag: 18587, Controller: alter},
 	})
+	// KeptOutcome seems to succeed on Kafka, which saves nothing; see undelete.Topic.Unmixed.
 	KeptOutcome = add(Call[undelete.Ending, Code]{
 		Row: Row{Name: "KeptOutcome", carrier: alterPartition, tag: 18584, Controller: clusterAction},
 	})

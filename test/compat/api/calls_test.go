@@ -51,8 +51,12 @@ func TestKafkaIgnoresOurCalls(t *testing.T) {
 			}
 			return resp, nil
 		}, nil)
-		if !errors.Is(err, extension.ErrUnsupported) {
-			t.Errorf("%s: got %v, want %v", c.Describe().Name, err, extension.ErrUnsupported)
+		want := extension.ErrUnsupported
+		if c == calls.KeptOutcome { // its response has never had more than the error code
+			want = nil
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", c.Describe().Name, err, want)
 		}
 	}
 	for _, c := range calls.All {
