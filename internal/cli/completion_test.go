@@ -77,7 +77,7 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 	f("highwater streams-", "streams-groups streams-application-reset")
-	f("highwater help top", "topics")
+	f("highwater help top", "topics top")
 	f("highwater help mirror sw", "switch")
 	f("highwater topics --boot", "--bootstrap-server")
 	f("/opt/kafka/bin/kafka-topics.sh --list --boot", "--bootstrap-server")

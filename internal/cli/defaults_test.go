@@ -126,6 +126,7 @@ metadata-backup 1 --bootstrap-controller c:1
 lag @
 doctor @
 clients @
+top @
 isr-changes @
 isr-changes --broker-list b:1
 log-dirs @ --describe --broker-list 1

@@ -89,8 +89,8 @@ features @main disable --feature group.version --unsafe => can be disabled
 metadata-quorum @main --command-config {DIR}/controller.properties add-controller => DRY RUN
 metadata-quorum @main remove-controller --controller-id 1 --controller-directory-id AAAAAAAAAAAAAAAAAAAAAg --unregister => DRY RUN of unregistering
 
-roll @main --yes --force --restart touch${IFS}{DIR}/{id} --pause 0s --lead-after 0s => Nothing was changed (--dry-run)
-drain @main --yes --force 1 --parallel 1 => It is not possible
+roll @main --yes --force --accept-outage orders --restart touch${IFS}{DIR}/{id} --pause 0s --lead-after 0s => Nothing was changed (--dry-run)
+drain @main --yes --force --accept-outage orders 1 --parallel 1 => It is not possible
 drain @main --yes 1 --undo => Nothing was changed (--dry-run)
 balance @main --yes --force --parallel 1 --disable-rack-aware => nothing to do
 balance @main --yes --leaders-only => nothing to do

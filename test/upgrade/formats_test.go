@@ -207,6 +207,7 @@ func names() map[string]string {
 		"start can wait":  tagsOf(extension.StartCanWait),
 		"end of tiering":  words(extension.TieredEndingFeature, safeguard.EndsWithoutStore, safeguard.EndsWithReports),
 		"uncleanable log": tagsOf(extension.UncleanableLog),
+		"placement":       words(extension.RackFeaturePrefix, tagsOf(extension.NearlyFull, extension.ControllerRacks, extension.Traffic, extension.Disks)),
 		"handover": words(extension.HandoverFeature, safeguard.HandoverKey(1, 2, 3),
 			safeguard.HandoverText([]kafka.TopicIDPartition{{TopicID: kafka.TopicID{1}, Partition: 2}, {Partition: 3}}), tagsOf(extension.Prepared),
 			logfile.EarlyAcksFile, storage.EarlyAcksInfix, loss.AcksOne),

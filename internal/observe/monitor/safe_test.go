@@ -17,6 +17,8 @@ func TestSafeRefuses(t *testing.T) {
 	}
 	f("/safe/stop?broker=1", "the state of the cluster is unknown")
 	f("/safe/stop", "broker is missing")
+	f("/safe/stop?rack=a", "the state of the cluster is unknown")
+	f("/safe/stop?rack=a&broker=x", "must be a number")
 	f("/safe/stop?broker=1&brokers=2", `unknown parameter "brokers"`)
 	f("/safe/drain?broker=-1", "must be a number")
 	f("/safe/min-isr?value=1&value=2", "exactly one value")

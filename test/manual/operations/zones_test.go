@@ -70,6 +70,8 @@ func TestTopAndAcceptedOutage(t *testing.T) {
 
 	c.add(4)
 	c.create("thin", "4", "min.insync.replicas=2")
+	c.write("thin", 0, 0, 10)
 	f("highwater drain 4", 1, "accept the outage of thin with --accept-outage")
 	f("highwater drain 4 --accept-outage thin", 0, "No replicas are left on broker 4.")
+	c.run(`highwater top --topic thin | grep -E '^thin-0 +[123] +[123] +[1-9]'`) // its traffic has moved along
 }
