@@ -104,6 +104,7 @@ var packages = []row{
 	{"internal/metadata/positions", pure, "internal/metadata"},
 	{"internal/metadata/undeleteplan", pure, "internal/metadata/undelete"},
 	{"internal/metadata/safeguard", pure, "internal/metadata/undelete"},
+	{"internal/tiered/tieredplan", pure, "internal/tiered internal/metadata/safeguard"},
 	{"internal/insight/timeline", pure, "internal/metadata/undelete"},
 	{"internal/metadata/pair", pure, "internal/metadata"},
 	{"internal/client/describe", pure, "internal/metadata"},
@@ -202,7 +203,7 @@ var packages = []row{
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/api/calls internal/insight/isrchanges internal/tiered/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/metadata/undeleteplan internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/tiered/storeconf internal/tiered/remote"},
+	{"internal/cli/maintain", live, "internal/metadata/undeleteplan internal/tiered/tieredplan internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/tiered/storeconf internal/tiered/remote"},
 	{"internal/cli/serve", live, "internal/tiered/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzipod internal/node/container internal/quorum/salvage internal/transport/blackhole internal/transport/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
@@ -216,7 +217,7 @@ var packages = []row{
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/metadata/undeleteplan internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+	{"internal/sim", tool, "internal/metadata/undeleteplan internal/tiered/tieredplan internal/vfs/memfs internal/standby/standbyagent internal/node/assembly internal/node/logdirs internal/maintenance/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest internal/sim/shrink"},
 	{"internal/sim/shrink", tool, ""},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/zookeeper/rollback internal/zookeeper/znode/znodetest"},

@@ -9,9 +9,13 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
+// forcedRestorations is the name in Stats of the restorations from an incomplete copy.
+const forcedRestorations = "forced restorations"
+
 // checkLosses checks that a fault explains each loss in the broker's ledgers. That is damage to the
 // partition's files on some node, the loss of a disk, or a power failure in a topic that isn't
-// durable. A producer with acks=1 explains the truncation of its records.
+// durable. A producer with acks=1 explains the truncation of its records. So does an operator who
+// forces the restoration of a deleted topic from an incomplete copy.
 func (b *broker) checkLosses() {
 	c := b.n.c
 	for _, l := range b.replicas.Losses() {
@@ -22,6 +26,9 @@ func (b *broker) checkLosses() {
 		}
 		// A follower can't tell whether the last leader of an unsynced topic has lost anything.
 		inDoubt := string(l.Cause) == "truncated"
+		if inDoubt && c.Stats[forcedRestorations] > 0 {
+			continue
+		}
 		unsynced := !c.w.durable() || l.Topic == looseTopic
 		explains := func(n *raftNode) bool {
 			return n.hadFault(l.TopicPartition()) || n.lostSynced || (unsynced && (n.lostEnds || inDoubt))

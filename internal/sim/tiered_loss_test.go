@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"testing"
 	"time"
@@ -278,12 +277,7 @@ func (m *tiering) keepDiverged() {
 		require(m.stored(b) != nil && named, "T10: offset %d is gone, or not among %v", b.LastOffset(), reported)
 	}
 	m.c.Stats["diverged segments kept"]++
-	for _, p := range m.tier.listed.List(m.id).Diverged() {
-		value, err := tiered.Encode(new(tiered.ReleaseRecord(p.Segment)))
-		must(err)
-		_, err = catalogClient{m.tier.clients[m.sweeper]}.Append(context.Background(), 0, value)
-		must(err)
-	}
+	m.releaseDiverged()
 	m.until("the end of the released segments (T8)", func() bool { return m.stored(lost[0]) == nil })
 }
 

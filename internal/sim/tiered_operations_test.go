@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/tiered/remote"
+	"github.com/highwater/highwater/internal/tiered/tieredplan"
 )
 
 // TestTieredOperations is like TestTieredLoss, but operators also reset a group, delete records,
@@ -96,7 +97,7 @@ func (m *tiering) writer() (n *raftNode) {
 	for n = m.leader(); n.tiered() != nil && n.tiered().Log().Tier().On(); n = m.leader() {
 		h := n.tiered().Hold()
 		if h.Refuses() {
-			m.releaseAhead(n.tiered().Log().EndOffset())
+			m.releaseDiverged()
 		} else if !h.Comparing() {
 			break
 		}
@@ -106,11 +107,21 @@ func (m *tiering) writer() (n *raftNode) {
 	return n
 }
 
-func (m *tiering) releaseAhead(end kafka.Offset) {
-	for _, s := range m.finishedFrom(end) {
+// releaseDiverged runs highwater tiered diverged --release. Its writes may fail.
+func (m *tiering) releaseDiverged() {
+	planner := m.planner()
+	found, err := planner.Diverged()
+	must(err)
+	plan, err := planner.Release(found)
+	m.Log("release: %d segments, %v, %v", len(plan.Segments), found.Unknown, err)
+	if err != nil {
+		return
+	}
+	for _, s := range plan.Segments {
 		value, err := tiered.Encode(new(tiered.ReleaseRecord(s)))
 		must(err)
-		_, _ = catalogClient{m.tier.clients[m.sweeper]}.Append(context.Background(), 0, value) // the caller repeats it
+		_, _ = catalogClient{m.tier.clients[m.sweeper]}.Append(context.Background(), 0, value)
+		m.c.Stats["diverged segments released"]++
 	}
 }
 
@@ -232,12 +243,10 @@ func (m *tiering) resumeAfter(loss func()) {
 			m.c.countIf(n.tiered().Hold().Refuses(), "writes held back")
 		}
 	}
-	m.resume(at)
-	m.awaitFullISR()
-	end := m.producePlain(1).EndOffset()
-	for _, n := range m.brokers {
-		m.readRange(n, at.Start, end)
-	}
+	step := m.planResumption(at.Start, tieredplan.Choice{Epoch: at.LastEpoch})
+	require(step.At.Last == at.Last, "T13: the uploads up to offset %d give %+v", at.Last, step.At)
+	m.resume(step)
+	m.readResumed(step.At.Start)
 }
 
 // skipLostObject loses the last copy of an upload. That must cost only its records (T15).

@@ -1,91 +1,114 @@
 package sim
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api/calls"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
-	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/storage"
+	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/tiered"
+	"github.com/highwater/highwater/internal/tiered/tieredplan"
 )
 
-// TestTieredRecovery plays highwater tiered after the storm of TestTiered.
+// TestTieredRecovery runs the plans of highwater tiered after the storm of TestTiered.
 func TestTieredRecovery(t *testing.T) {
-	sweep(t, 12, runTiered((*tiering).rebuildCatalog, (*tiering).loseAllDisks), "entries rebuilt", "partition goes on after its uploaded records")
+	sweep(t, 15, runTiered((*tiering).rebuildCatalog, (*tiering).loseAllDisks, (*tiering).loseCluster),
+		"entries rebuilt", "partition goes on after its uploaded records", "refusals because of lost objects", "topics adopted")
 }
 
 // rebuildCatalog loses the beginning of the catalogue, or all of it (T12).
 func (m *tiering) rebuildCatalog() {
 	log := m.leader().tiered().Log()
-	h, err := tiered.AskHistory(m.state().LeaderEpoch, func(asked kafka.LeaderEpoch) (a kafka.OffsetAndEpoch, _ error) {
-		a.Epoch, a.Offset = log.EndOffsetForEpoch(asked)
-		return a, nil
-	})
-	must(err)
-	m.loseAndRebuild(&tiered.LeaderLog{Start: log.LogStartOffset(), LocalStart: log.LocalStartOffset(), History: h})
+	m.loseFirstRecords(m.rand.IntN(2 * len(m.tier.catalog)))
+	for _, s := range m.rebuild() {
+		require(s.Last >= log.LogStartOffset(), "T12: the deleted %+v is listed again", s)
+	}
 	m.sleep(2 * time.Second)
 	for _, n := range m.brokers {
 		m.readUpTo(n, log.EndOffset())
 	}
 }
 
-func (m *tiering) loseAndRebuild(leader *tiered.LeaderLog) {
+// loseFirstRecords replaces the catalogue with one that lacks its first records.
+func (m *tiering) loseFirstRecords(count int) {
 	t, old := m.tier, m.tier.catalog
 	t.catalog, t.catalogID, t.listed = nil, m.UUID("store"), tiered.Catalog{}
-	write := func(values [][]byte) {
-		for _, value := range values {
-			if r, err := tiered.Decode(value); err == nil {
-				t.catalog = append(t.catalog, value)
-				t.listed.Apply(r)
-			}
-		}
-	}
-	write(old[min(m.rand.IntN(2*len(old)), len(old)):])
+	t.write(old[min(count, len(old)):])
+}
 
-	var found []*tiered.Segment
-	seen := map[kafka.UUID]bool{}
-	for _, value := range old {
-		r, err := tiered.Decode(value)
-		entry := t.listed.Segment(m.id, r.ID)
-		unfinished := entry == nil || entry.State == tiered.CopyStarted
-		if err == nil && r.State == tiered.CopyStarted && t.objects[r.ID] != nil && !seen[r.ID] && unfinished {
-			r.State, seen[r.ID] = tiered.CopyFinished, true
-			found = slices.Insert(found, 0, &r.Segment)
-		}
-	}
-	for i, verdict := range t.listed.List(m.id).Judge(found, leader) {
-		if verdict == tiered.Relist {
-			require(leader == nil || found[i].Last >= leader.Start, "T12: the deleted %+v is listed again", found[i])
-			values, err := t.listed.Relisting(found[i])
-			must(err)
-			write(values)
-			m.c.Stats["entries rebuilt"]++
+func (t *remoteTier) write(values [][]byte) {
+	for _, value := range values {
+		if r, err := tiered.Decode(value); err == nil {
+			t.catalog = append(t.catalog, value)
+			t.listed.Apply(r)
 		}
 	}
 }
 
-// loseAllDisks lets the partition go on within a transaction whose marker wasn't uploaded (T13).
-func (m *tiering) loseAllDisks() {
+// rebuild runs the command, and returns the segments that it has listed.
+func (m *tiering) rebuild(leftOut ...kafka.UUID) []*tiered.Segment {
+	var planner *tieredplan.Planner
+	var plan *tieredplan.Rebuild
+	m.await("a plan for the catalogue (T12)", func() string {
+		var err error
+		planner = m.planner(leftOut...)
+		plan, err = planner.Rebuild()
+		must(err)
+		return unless(plan.Failed == nil, plan.Failed)
+	})
+	m.Log("rebuild: %v, but not %v", plan.Steps, plan.Left)
+	require(plan.Conflicts == nil && plan.Unusable == nil, "T12: the plan refuses the uploads of one cluster: %v", plan)
+	for _, s := range plan.Entries {
+		values, err := planner.Catalog.Relisting(s)
+		must(err)
+		m.tier.write(values)
+		m.c.Stats["entries rebuilt"]++
+	}
+	return plan.Entries
+}
+
+// uploadTransaction returns a log whose records are all remote, and the offset of its last marker.
+func (m *tiering) uploadTransaction() (log *storage.Log, marker kafka.Offset) {
 	for range 12 {
 		m.produce(m.leader(), 0, false)
 		m.producePlain(1)
 	}
-	marker := m.leader().tiered().Log().EndOffset()
+	marker = m.leader().tiered().Log().EndOffset()
 	m.produce(m.leader(), 0, true)
-	old := m.producePlain(1)
-	m.until("the uploads (T8)", func() bool { return old.Size() == 0 })
-	start, epoch := old.LogStartOffset(), m.state().LeaderEpoch
-	m.halt(m.brokers...)
+	log = m.producePlain(1)
+	m.until("the uploads (T8)", func() bool { return log.Size() == 0 })
+	return log, marker
+}
+
+// loseUploadsFrom deletes the objects of a leader epoch from an offset on.
+func (m *tiering) loseUploadsFrom(offset kafka.Offset, epoch kafka.LeaderEpoch) (lost []kafka.UUID) {
 	for _, s := range m.segments() {
-		if s.Last >= marker && s.LastEpoch() == epoch {
+		if s.Last >= offset && s.LastEpoch() == epoch {
 			delete(m.tier.objects, s.ID)
+			lost = append(lost, s.ID)
 		}
 	}
+	return lost
+}
+
+// loseAllDisks lets the partition go on within a transaction whose marker wasn't uploaded (T13).
+func (m *tiering) loseAllDisks() {
+	old, marker := m.uploadTransaction()
+	start, epoch := old.LogStartOffset(), m.state().LeaderEpoch
+	m.halt(m.brokers...)
+	lost := m.loseUploadsFrom(marker, epoch)
 	newDisks := m.oneIn(2) // otherwise the partition starts empty
 	for _, n := range m.brokers {
 		n.emptyLogDirs()
@@ -94,46 +117,123 @@ func (m *tiering) loseAllDisks() {
 		}
 	}
 	if m.oneIn(2) {
-		m.loseAndRebuild(nil)
+		m.loseFirstRecords(m.rand.IntN(2 * len(m.tier.catalog)))
+		m.rebuild()
 	}
 	m.boot(m.brokers...)
 	m.sleep(2 * time.Second)
 
-	uploaded := m.uploadedLogs()[0]
-	// A leader that never saw tiering switched off still serves the segments of that sweep.
-	require(uploaded.Start <= max(start, m.expired) && uploaded.Tip.LastEpoch() == epoch, "T13: the uploads of a log from %d in epoch %d give %+v", start, epoch, uploaded)
-	at := tieredmsg.ResumePoint{Start: max(start, uploaded.Start), Last: uploaded.Tip.Last, LastEpoch: epoch}
-	m.resume(at)
+	listed := func(s *tiered.Segment) bool { return s.State == tiered.CopyFinished && slices.Contains(lost, s.ID) }
+	if slices.ContainsFunc(m.segments(), listed) { // somebody may still restore their objects
+		plan, err := m.planner().Resume(tieredplan.Choice{Epoch: epoch})
+		require(err == nil && plan.Steps == nil, "T13: the plan gives up listed records unasked")
+		m.c.countIf(strings.Contains(fmt.Sprint(plan.Obstacles), "lack objects"), "refusals because of lost objects")
+	}
+	step := m.planResumption(start, tieredplan.Choice{Epoch: epoch}, lost...)
+	require(step.At.LastEpoch == epoch, "T13: the uploads of a log in epoch %d give %+v", epoch, step.At)
+	m.resume(step)
 	if m.oneIn(2) {
 		m.awaitFullISR()
 		m.cutPower(m.leader())
 	}
+	m.readResumed(step.At.Start)
+}
+
+func (m *tiering) readResumed(start kafka.Offset) {
 	m.awaitFullISR()
 	end := m.producePlain(1).EndOffset()
 	for _, n := range m.brokers {
-		m.readRange(n, at.Start, end)
+		m.readRange(n, start, end)
 	}
 }
 
-func (m *tiering) uploadedLogs() []tiered.UploadedLog {
-	for _, s := range m.segments() {
-		m.tier.listed.SetMissing(m.id, s.ID, m.tier.objects[s.ID] == nil)
-	}
-	logs, err := m.tier.listed.List(m.id).UploadedLogs(func(s *tiered.Segment) (tiered.History, error) {
-		h := tiered.History{End: s.Last + 1}
-		epochs, err := logfile.DecodeEpochs(m.tier.objects[s.ID].parts[tiered.EpochHistory])
-		for _, e := range epochs {
-			h.Epochs = append(h.Epochs, tiered.Epoch(e))
+// planResumption is an operator who knows where the log began. The bucket may have earlier records.
+func (m *tiering) planResumption(start kafka.Offset, choice tieredplan.Choice, leftOut ...kafka.UUID) (step tieredplan.Step) {
+	m.await("a plan to resume (T13)", func() string {
+		plan, err := m.planner(leftOut...).Resume(choice)
+		must(err)
+		if strings.Contains(fmt.Sprint(plan.Obstacles), "run highwater tiered rebuild first") {
+			m.rebuild(leftOut...)
 		}
-		return h, err
+		if plan.Steps == nil {
+			return fmt.Sprint("no step: ", plan.Obstacles)
+		}
+		step = plan.Steps[0]
+		if step.At.Start < start {
+			choice.Range, choice.First, choice.Last = true, start, step.At.Last
+		}
+		return unless(step.At.Start >= start, step.At)
 	})
-	must(err)
-	return logs
+	m.Log("resume: %v", step.Notes)
+	// A leader that never saw tiering switched off still serves the segments of that sweep.
+	require(step.At.Start <= max(start, m.expired), "T13: the uploads of a log from %d give %+v", start, step.At)
+	moves := step.Groups.Moves
+	require(len(moves) == 1 && moves[0].To == step.At.Last+1, "T13: a group would skip new records: %v", step.Groups.Notes)
+	return step
 }
 
-// resume takes the steps of the command.
-func (m *tiering) resume(at tieredmsg.ResumePoint) {
-	n := m.anyBroker()
+// loseCluster leaves only the bucket, which ends within a transaction. The topic is adopted (T13).
+func (m *tiering) loseCluster() {
+	old, marker := m.uploadTransaction()
+	start, epoch := old.LogStartOffset(), m.state().LeaderEpoch
+	m.halt(m.brokers...)
+	m.stop(m.sweeper)
+	m.loseUploadsFrom(marker, epoch)
+	m.loseFirstRecords(len(m.tier.catalog))
+	m.forgotConfigs = true // so the oracle allows no deletion
+	m.write(&schema.RemoveTopicRecord{TopicID: m.id.TopicID})
+	for _, n := range m.brokers {
+		n.emptyLogDirs()
+	}
+	m.boot(m.brokers...)
+
+	planner := m.planner()
+	plan, err := planner.Adopt(safeguard.Adoption{Name: tieredTopic, Partitions: -1, ReplicationFactor: int16(len(m.brokers))})
+	require(err == nil && plan.Obstacles == nil, "T13: the adoption is refused: %v, %+v", err, plan)
+	log := plan.Logs[0]
+	require(log.Tip.LastEpoch() == epoch, "T13: the adoption takes %+v, not the log of epoch %d", log.Tip, epoch)
+	last := m.seal(planner.Facts.(tieredFacts), log, plan.SealEpoch)
+	require(schema.ErrorCode(m.decide(calls.AdoptTiered.Request(plan.Adoption))) == 0, "T13: the controller refuses %+v", plan.Adoption)
+	m.boot(m.sweeper)
+	m.brokers = nil // the controller may have given the sweeper a replica
+	for _, id := range m.state().Replicas {
+		m.brokers = append(m.brokers, m.c.node(id))
+	}
+	m.leader()
+	m.rebuild(planner.LeftOut...)
+	step := m.planResumption(0, tieredplan.AllOfNewest, planner.LeftOut...)
+	require(step.At.Start <= max(start, m.expired) && step.At.Last == last, "T13: the uploads of the offsets %d-%d give %+v", start, last, step.At)
+	m.resume(step)
+	m.readResumed(max(start, step.At.Start))
+	m.c.Stats["topics adopted"]++
+}
+
+// seal uploads the segment that ends the producers of an adopted log. It returns the last offset.
+func (m *tiering) seal(f tieredFacts, log *tiered.UploadedLog, epoch kafka.LeaderEpoch) kafka.Offset {
+	s, err := f.reader.Seal(context.Background(), log, epoch, m.UUID("segments"))
+	must(err)
+	if s == nil {
+		return log.Tip.Last
+	}
+	s.EventTime = m.Now.UnixMilli()
+	_, err = f.store.Copy(context.Background(), &s.Segment, s.Objects)
+	must(err)
+	m.learn(kafka.OffsetAndEpoch{Offset: log.Tip.Last, Epoch: log.Tip.LastEpoch()}, m.tier.uploads[s.ID])
+	return s.Last
+}
+
+// learn tells the oracle of batches after a record. Their markers abort.
+func (m *tiering) learn(after kafka.OffsetAndEpoch, batches []record.Batch) {
+	before := m.batches[after]
+	for _, b := range batches {
+		before = &linkedBatch{Batch: slices.Clone(b), before: before, aborts: b.Control()}
+		m.batches[kafka.OffsetAndEpoch{Offset: b.LastOffset(), Epoch: b.PartitionLeaderEpoch()}] = before
+	}
+}
+
+// resume carries a step out.
+func (m *tiering) resume(step tieredplan.Step) {
+	n, at := m.c.node(kafka.BrokerID(step.Broker)), step.At
 	m.until("a leader with the uploaded records (T13)", func() bool {
 		p := m.state()
 		if p.Leader != kafka.NoBroker {
@@ -144,11 +244,8 @@ func (m *tiering) resume(at tieredmsg.ResumePoint) {
 		if !a.Done {
 			return false
 		}
-		log, before := n.tiered().Log(), m.batches[kafka.OffsetAndEpoch{Offset: at.Last, Epoch: at.LastEpoch}]
-		for _, b := range m.c.data.batches(log, log.LocalStartOffset(), log.EndOffset()) {
-			before = &linkedBatch{Batch: slices.Clone(b), before: before, aborts: true}
-			m.batches[kafka.OffsetAndEpoch{Offset: b.LastOffset(), Epoch: b.PartitionLeaderEpoch()}] = before
-		}
+		log := n.tiered().Log()
+		m.learn(kafka.OffsetAndEpoch{Offset: at.Last, Epoch: at.LastEpoch}, m.c.data.batches(log, log.LocalStartOffset(), log.EndOffset()))
 		if online := slices.Contains(n.broker.registration.LogDirs, [16]byte(p.Directory(n.id))); online && p.Leader == kafka.NoBroker {
 			m.decide(&kmsg.ElectLeadersRequest{ElectionType: 1})
 		}
@@ -162,4 +259,8 @@ func tieredRecoveryMutants(caughtBy mutantAdder) {
 	f = caughtBy(runTiered((*tiering).loseAllDisks))
 	f("resume-aborts", "a resumed log ends its open transactions", "partition/replica/resume.go", "p.CurrentTxnFirstOffset < 0", "true")
 	f("resume-stored", "a log doesn't resume after a segment without objects", "tiered/rebuild.go", " || s.Missing", "")
+	f("plan-edges", "a log isn't shortened while objects may be restored", "tiered/tieredplan/resume.go", "last >= end && !r.Range", "false")
+	f = caughtBy(runTiered((*tiering).loseCluster))
+	f("plan-epoch", "an adopted topic begins above the epochs of its uploads", "tiered/tieredplan/adopt.go", "s.LastEpoch()+1", "s.LastEpoch()-1")
+	f("plan-newest", "an adoption takes the newest history", "tiered/tieredplan/resume.go", "|| r.Newest)", "|| (r.Newest && i > 0))")
 }

@@ -45,10 +45,11 @@ type remoteTier struct {
 
 // object is an uploaded segment.
 type object struct {
-	log     []byte
-	parts   [tiered.Parts][]byte
-	late    bool // it has arrived after its deletion began
-	damaged bool
+	manifest tiered.Segment
+	log      []byte
+	parts    [tiered.Parts][]byte
+	late     bool // it has arrived after its deletion began
+	damaged  bool
 }
 
 func tieredProperties() map[string]string {
@@ -166,7 +167,7 @@ func (k storeClient) Copy(_ context.Context, s *tiered.Segment, u tiered.Upload)
 	if k.uploadTime > 0 {
 		k.sleep(k.uploadTime)
 	}
-	o, p, id := &object{log: make([]byte, s.Size), parts: u.Parts}, s.Partition, s.ID
+	o, p, id := &object{manifest: *s, log: make([]byte, s.Size), parts: u.Parts}, s.Partition, s.ID
 	if n, err := u.Log.ReadAt(o.log, 0); n < len(o.log) {
 		return nil, err
 	}

@@ -365,6 +365,7 @@ func (m *undeletion) restore(command undelete.Command) {
 		giveUpKeptLogs(source)
 	}
 	m.c.data.watch = nil
+	m.c.countIf(!m.safe, forcedRestorations)
 	for range 2 {
 		require(m.command(calls.Undelete.Request(command)) == 0, "the restoration was refused")
 	}

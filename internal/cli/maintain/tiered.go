@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/tiered/aiven"
 	"github.com/highwater/highwater/internal/tiered/remote"
 	"github.com/highwater/highwater/internal/tiered/storeconf"
+	"github.com/highwater/highwater/internal/tiered/tieredplan"
 )
 
 const aboutTiered = `Recovers tiered topics from the bucket. Each command shows its plan first.
@@ -71,37 +72,32 @@ The user needs Describe and DescribeConfigs on the topics, and Read on __remote_
 // RunTiered implements highwater tiered.
 func RunTiered(e *tool.Env) int { return runMaintenance(e, tieredCommand) }
 
-// tieredTool has what the commands know of the cluster and the bucket.
+// tieredTool gathers the facts for the plans, shows them, and carries them out.
 type tieredTool struct {
 	*maintenance
+	tieredplan.Planner
 	file, topicOption, partitionOption, leaveOutOption, ownPrefixOption *tool.Option
 
-	topic     string // or "" for all
-	partition int32  // or -1 for all
-	leftOut   []kafka.UUID
 	readOnly  bool // the command neither adopts nor releases segments
 	ownPrefix bool // the operator says that no other cluster has uploaded there
 	adopts    bool // the topic need not exist
-	adopted   kafka.TopicID
+	adopted   bool
 	confirmed bool
 
 	store   *aiven.Store
 	reader  *remote.Inspector
-	stored  map[kafka.UUID]*aiven.Stored
-	topics  map[kafka.TopicID]kmsg.MetadataResponseTopic
+	objects map[kafka.UUID]*aiven.Stored
 	running map[int32]bool // by broker
 	// restored is the cluster's ID if it was restored from a backup.
-	restored string
-
-	catalog      tiered.Catalog
+	restored     string
 	catalogParts int32
-	deleted      map[kafka.UUID]bool // also the segments whose first record is lost
 
 	groupSearch
 }
 
 func tieredCommand(m *maintenance) error {
-	t := &tieredTool{maintenance: m, deleted: map[kafka.UUID]bool{}}
+	t := &tieredTool{maintenance: m}
+	t.Facts, t.SomeOf = tieredFacts{t}, m.someOf
 	t.file = m.Value("config", "file", "REQUIRED: The server.properties of a broker, for its bucket and its keys.")
 	t.topicOption = m.Value("topic", "name", "Only this topic.")
 	t.partitionOption = m.Value("partition", "number", "Only this partition of the topic.")
@@ -130,7 +126,7 @@ func (t *tieredTool) resumeCommand() error {
 	if err := t.parse(); err != nil {
 		return err
 	}
-	t.leaveGroups = t.Has(leaveGroups)
+	t.LeaveGroups = t.Has(leaveGroups)
 	r, err := newResumer(t, offsets, epoch)
 	if err != nil {
 		return err
@@ -153,7 +149,7 @@ func (t *tieredTool) divergedCommand() error {
 	case t.Has(leaveGroups) && !t.Has(release):
 		return errors.New("--leave-groups needs --release")
 	}
-	t.leaveGroups, t.readOnly = t.Has(leaveGroups), t.readOnly || !t.Has(release)
+	t.LeaveGroups, t.readOnly = t.Has(leaveGroups), t.readOnly || !t.Has(release)
 	return t.afterSurvey(func() error { return t.diverged(dir, t.Has(release)) })
 }
 
@@ -198,10 +194,10 @@ func (t *tieredTool) afterSurvey(run func() error) error {
 }
 
 func (t *tieredTool) parseScope(topic, partition, leaveOut *tool.Option) (err error) {
-	if t.topic, err = t.Get(topic); err != nil {
+	if t.Topic, err = t.Get(topic); err != nil {
 		return err
 	}
-	if t.partition, err = t.number(partition); err != nil || (t.partition >= 0 && t.topic == "") {
+	if t.Index, err = t.number(partition); err != nil || (t.Index >= 0 && t.Topic == "") {
 		return errors.New("name a partition by its topic and its number, as with --topic clicks --partition 0")
 	}
 	for _, word := range strings.Fields(strings.ReplaceAll(strings.Join(t.All(leaveOut), " "), ",", " ")) {
@@ -209,7 +205,7 @@ func (t *tieredTool) parseScope(topic, partition, leaveOut *tool.Option) (err er
 		if err != nil {
 			return fmt.Errorf("--leave-out takes ids of segments, which have 22 characters, and not %q", word)
 		}
-		t.leftOut = append(t.leftOut, id)
+		t.LeftOut = append(t.LeftOut, id)
 	}
 	return nil
 }
@@ -251,21 +247,21 @@ func (t *tieredTool) openStore(file *tool.Option) error {
 
 // survey reads the bucket before the catalogue. So an upload that begins meanwhile doesn't look
 // like one that has lost its entry.
-func (t *tieredTool) survey() (err error) {
+func (t *tieredTool) survey() error {
 	if err := t.connect(); err != nil {
 		return err
 	}
-	if t.stored, err = t.store.Inventory(t.Env.Context); err != nil {
+	if err := t.listBucket(); err != nil {
 		return err
 	}
 	if err := t.readMetadata(); err != nil {
 		return err
 	}
-	if found := t.named(t.topic); t.topic != "" && !t.adopts && int32(len(found.Partitions)) <= max(t.partition, 0) {
+	if found := t.Named(t.Topic); t.Topic != "" && !t.adopts && int32(len(found.Partitions)) <= max(t.Index, 0) {
 		if t.readCatalog() == nil && t.reportOrphans() {
 			return tool.Exit(1)
 		}
-		return fmt.Errorf("the topic %q doesn't exist, lacks that partition, or is hidden from this user", t.topic)
+		return fmt.Errorf("the topic %q doesn't exist, lacks that partition, or is hidden from this user", t.Topic)
 	}
 	if err := t.askIfRestored(); err != nil {
 		return fmt.Errorf("ask whether the cluster was restored from a backup: %w", err)
@@ -283,7 +279,7 @@ func (t *tieredTool) confirm() error {
 
 // askIfRestored needs Describe on the cluster, so it only asks if the answer matters.
 func (t *tieredTool) askIfRestored() error {
-	if t.ownPrefix || !slices.ContainsFunc(slices.Collect(maps.Values(t.stored)), t.mayBeOriginals) {
+	if t.ownPrefix || !slices.ContainsFunc(slices.Collect(maps.Values(t.Stored)), t.mayBeOriginals) {
 		return nil
 	}
 	a, err := calls.Standby.Answer(t.Admin.Any("describeCluster", calls.Standby.Request(standby.Query{Kind: standby.AskStatus})))
@@ -296,19 +292,31 @@ func (t *tieredTool) askIfRestored() error {
 	}
 	if err == nil && a.State.Restore.FinishedAt != 0 {
 		t.restored = a.ClusterID
+		t.markOriginals()
 	}
 	return err
 }
 
 // mayBeOriginals reports whether a segment's topic may have been restored from a backup.
-func (t *tieredTool) mayBeOriginals(f *aiven.Stored) bool {
-	partitions := t.topics[f.Partition.TopicID].Partitions
+func (t *tieredTool) mayBeOriginals(f *tieredplan.Stored) bool {
+	partitions := t.Topics[f.Partition.TopicID].Partitions
 	return len(partitions) > 0 && partitions[0].LeaderEpoch >= standby.MinRestoredEpoch
 }
 
-// isOriginals reports whether a segment belongs to the cluster that this one was restored from.
-func (t *tieredTool) isOriginals(f *aiven.Stored) bool {
-	return t.restored != "" && t.mayBeOriginals(f) && !tiered.SignedBy(f.ID, t.restored)
+// markOriginals marks the segments of the cluster that this one was restored from.
+func (t *tieredTool) markOriginals() {
+	for _, f := range t.Stored { // any order
+		f.OfOriginal = t.restored != "" && t.mayBeOriginals(f) && !tiered.SignedBy(f.ID, t.restored)
+	}
+}
+
+func (t *tieredTool) listBucket() (err error) {
+	t.objects, err = t.store.Inventory(t.Env.Context)
+	t.Stored = make(map[kafka.UUID]*tieredplan.Stored, len(t.objects))
+	for id, f := range t.objects { // any order
+		t.Stored[id] = &tieredplan.Stored{Partition: f.Partition, ID: id, Start: f.Start, Uploaded: f.Uploaded, Complete: f.Complete()}
+	}
+	return err
 }
 
 func (t *tieredTool) readMetadata() error {
@@ -316,32 +324,24 @@ func (t *tieredTool) readMetadata() error {
 	if err != nil {
 		return err
 	}
-	t.topics, t.running = map[kafka.TopicID]kmsg.MetadataResponseTopic{}, map[int32]bool{}
+	t.Topics, t.running = map[kafka.TopicID]kmsg.MetadataResponseTopic{}, map[int32]bool{}
 	for _, topic := range m.Topics {
 		if topic.Topic != nil {
 			slices.SortFunc(topic.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
-			t.topics[topic.TopicID] = topic
+			t.Topics[topic.TopicID] = topic
 		}
 	}
 	for _, b := range m.Brokers {
 		t.running[b.NodeID] = true
 	}
+	t.markOriginals()
 	return nil
-}
-
-func (t *tieredTool) named(name string) (none kmsg.MetadataResponseTopic) {
-	for _, topic := range t.topics { // at most one matches
-		if *topic.Topic == name {
-			return topic
-		}
-	}
-	return none
 }
 
 func (t *tieredTool) readCatalog() error {
 	var parts []kafka.TopicPartition
 	var elections []string
-	for _, p := range t.named(kafka.RemoteLogMetadata).Partitions {
+	for _, p := range t.Named(kafka.RemoteLogMetadata).Partitions {
 		parts = append(parts, kafka.TopicPartition{Topic: kafka.RemoteLogMetadata, Partition: p.Partition})
 		if p.Leader < 0 {
 			elections = append(elections, fmt.Sprintf("highwater leader-election %s --election-type unclean --topic %s --partition %d", t.connectOptions(), kafka.RemoteLogMetadata, p.Partition))
@@ -365,146 +365,12 @@ func (t *tieredTool) readCatalog() error {
 	return err
 }
 
-// replay skips invalid records, as brokers do.
 func (t *tieredTool) replay(b record.Batch) bool {
 	for rec, err := range b.All() {
 		if err != nil || b.Control() {
 			break
 		}
-		if r, err := tiered.Decode(rec.Value); err == nil {
-			t.catalog.Apply(r)
-			if r.State >= tiered.DeleteStarted && t.stored[r.ID] != nil {
-				t.deleted[r.ID] = true
-			}
-		}
+		t.Replay(rec.Value)
 	}
 	return true
-}
-
-// tieredPartition is a partition of a tiered topic.
-type tieredPartition struct {
-	tiered.Partition
-	state      kmsg.MetadataResponseTopicPartition
-	unlisted   []*aiven.Stored // complete, and neither finished nor deleted in the catalogue
-	incomplete []*aiven.Stored // without any entry, and an object is absent
-}
-
-func (p *tieredPartition) name() kafka.TopicPartition {
-	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Index}
-}
-
-// partitions returns the chosen partitions of tiered topics. foreign counts the segments without an
-// entry that belong to none, by the name in their keys.
-func (t *tieredTool) partitions() (all []*tieredPartition, foreign map[string]int, _ error) {
-	isTiered, err := t.tieredTopics()
-	if err != nil {
-		return nil, nil, err
-	}
-	byKey, foreign := map[kafka.TopicIDPartition]*tieredPartition{}, map[string]int{}
-	for id, topic := range t.topics { // any order: sorted below
-		for _, state := range topic.Partitions {
-			p := &tieredPartition{Partition: tiered.Partition{Topic: *topic.Topic, TopicID: id, Index: state.Partition}, state: state}
-			if isTiered[p.Topic] && t.chooses(p.Partition) {
-				byKey[p.Key()], all = p, append(all, p)
-			}
-		}
-	}
-	for _, f := range t.stored { // any order
-		p := byKey[f.Partition.Key()]
-		if t.isOriginals(f) {
-			p = nil
-		}
-		switch {
-		case !t.lacksEntry(f):
-		case p != nil && f.Complete():
-			p.unlisted = append(p.unlisted, f)
-		case p != nil && t.catalog.Segment(f.Partition, f.ID) != nil: // its upload never finished
-		case p != nil:
-			p.incomplete = append(p.incomplete, f)
-		case t.chooses(f.Partition):
-			foreign[fmt.Sprintf("%s-%v", f.Partition.Topic, f.Partition.TopicID)]++
-		}
-	}
-	slices.SortFunc(all, func(a, b *tieredPartition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
-	})
-	return all, foreign, nil
-}
-
-func (t *tieredTool) chooses(p tiered.Partition) bool {
-	return (t.topic == "" || p.Topic == t.topic) && (t.partition < 0 || p.Index == t.partition)
-}
-
-// listing returns a partition's entries, and marks those without objects as missing. It asks for
-// the objects that weren't listed, because they may be newer, or have another prefix.
-func (t *tieredTool) listing(p *tieredPartition) (*tiered.Listing, error) {
-	for _, s := range t.catalog.List(p.Partition).Segments {
-		if f := t.stored[s.ID]; s.State != tiered.CopyFinished || s.Missing || (f != nil && f.Complete()) {
-			continue
-		}
-		if err := t.store.Verify(t.Env.Context, s); errors.Is(err, tiered.ErrMissing) {
-			t.catalog.SetMissing(p.Partition, s.ID, true)
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return t.catalog.List(p.Partition), nil
-}
-
-func (t *tieredTool) leavesOut(s *tiered.Segment) bool { return slices.Contains(t.leftOut, s.ID) }
-
-// forgetLeftOut marks listed segments as missing. A rebuild must not do that, because brokers would
-// go on serving them beside the new entries.
-func (t *tieredTool) forgetLeftOut(p tiered.Partition) {
-	for _, id := range t.leftOut {
-		t.catalog.SetMissing(p, id, true)
-	}
-}
-
-func (t *tieredTool) lacksEntry(f *aiven.Stored) bool {
-	entry := t.catalog.Segment(f.Partition, f.ID)
-	unfinished := entry == nil || (entry.State == tiered.CopyStarted && !entry.Doomed)
-	return unfinished && !t.deleted[f.ID] && !slices.Contains(t.leftOut, f.ID)
-}
-
-// tieredTopics reads the configs of the chosen topics. The user need not see those of a topic
-// without segments in the bucket.
-func (t *tieredTool) tieredTopics() (map[string]bool, error) {
-	hasSegments, isTiered := map[kafka.TopicID]bool{}, map[string]bool{}
-	for _, f := range t.stored { // any order
-		hasSegments[f.Partition.TopicID] = true
-	}
-	for id, topic := range t.topics { // any order
-		name := *topic.Topic
-		if (t.topic != "" && name != t.topic) || isBrokersTopic(name) {
-			continue
-		}
-		configs, err := t.configsOf(name)
-		if err != nil && (hasSegments[id] || t.topic != "" || !client.Denied(err)) {
-			return nil, fmt.Errorf("describe the configs of topic %s: %w", name, err)
-		}
-		isTiered[name] = configs["remote.storage.enable"] == "true"
-	}
-	return isTiered, nil
-}
-
-// unreadableAdvice follows an error of a download.
-const unreadableAdvice = "restore its objects, or name its id with --leave-out"
-
-func segmentName(start kafka.Offset, id kafka.UUID) string {
-	return fmt.Sprintf("segment %d (%v)", start, id)
-}
-
-// offsetRanges joins spans, as in "0-99, 150-199".
-func offsetRanges(spans []tiered.Span) string {
-	slices.SortFunc(spans, func(a, b tiered.Span) int { return cmp.Compare(a.From, b.From) })
-	var ranges []string
-	for i := 0; i < len(spans); {
-		from, end := spans[i].From, spans[i].End
-		for ; i < len(spans) && spans[i].From <= end; i++ {
-			end = max(end, spans[i].End)
-		}
-		ranges = append(ranges, fmt.Sprintf("%d-%d", from, end-1))
-	}
-	return strings.Join(ranges, ", ")
 }

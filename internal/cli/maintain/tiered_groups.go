@@ -1,13 +1,9 @@
 package maintain
 
-// A partition that goes on from an earlier end gives the offsets after that to new records. So
-// resume, and a release that ends a leader's hold, first move back the groups that have passed it.
-// Stopping in between only repeats records.
-
 import (
 	"cmp"
 	"fmt"
-	"math"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,182 +13,183 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/tiered/tieredplan"
 )
-
-// reader is a group with its positions.
-type reader struct {
-	name           string
-	shares, active bool
-	positions      map[kafka.TopicPartition]client.CommittedOffset
-}
-
-func (g *reader) String() string {
-	if g.shares {
-		return "share group " + g.name
-	}
-	return "group " + g.name
-}
-
-// unknownStart is the position of a share group in a partition without a leader. Coordinators don't
-// describe that, so such a group is only moved once the partition has gone on.
-const unknownStart = math.MaxInt64
-
-// groupMove is the new position of a group in one partition.
-type groupMove struct {
-	*reader
-	to    kafka.Offset
-	later bool
-}
 
 // groupSearch is what a tool knows of the cluster's groups.
 type groupSearch struct {
-	leaveGroups bool // those with members
-	groups      func() []*reader
-	unchecked   []string
-}
-
-// groupPlan has the moves of groups in one partition, and the lines that announce them.
-type groupPlan struct {
-	partition kafka.TopicPartition
-	moves     []groupMove
-	notes     []string
+	groups    func() []*tieredplan.Group
+	unchecked []string
 }
 
 const uncheckedGroups = "These groups can't be checked. Move them back yourself, if they have passed the first lost offset:"
 
 // readGroups notes the groups that it can't read, so that they don't hold up a recovery.
-func (t *tieredTool) readGroups() (all []*reader) {
+func (t *tieredTool) readGroups() (all []*tieredplan.Group) {
 	listed, err := t.Admin.ListGroups(nil, nil)
 	if err != nil {
 		t.unchecked = append(t.unchecked, fmt.Sprintf("all groups: %v", err))
 	}
-	for _, p := range t.named(kafka.ConsumerOffsetsTopic).Partitions {
+	for _, p := range t.Named(kafka.ConsumerOffsetsTopic).Partitions {
 		if p.Leader < 0 {
 			t.unchecked = append(t.unchecked, fmt.Sprintf("the groups in %s-%d, which has no leader", kafka.ConsumerOffsetsTopic, p.Partition))
 		}
 	}
 	slices.SortFunc(listed, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+	var consumers, sharers []string
 	for _, l := range listed {
-		g := &reader{name: l.Group, shares: strings.EqualFold(l.GroupType, "share"), active: l.GroupState != "Empty" && l.GroupState != "Dead"}
-		if g.shares {
-			g.positions, err = t.sharePositions(g.name)
-		} else {
-			g.positions, err = t.Admin.GroupOffsets(g.name, false)
-		}
-		if err != nil {
-			t.unchecked = append(t.unchecked, fmt.Sprintf("%v: %v", g, err))
-		}
+		g := &tieredplan.Group{Name: l.Group, Shares: strings.EqualFold(l.GroupType, "share"), Active: l.GroupState != "Empty" && l.GroupState != "Dead"}
 		all = append(all, g)
+		if g.Shares {
+			sharers = append(sharers, g.Name)
+		} else {
+			consumers = append(consumers, g.Name)
+		}
+	}
+	answers := t.Admin.OffsetsOfGroups(false, consumers...)
+	maps.Copy(answers, t.sharePositions(sharers...))
+	for _, g := range all {
+		a := answers[g.Name]
+		if a.Err != nil {
+			t.unchecked = append(t.unchecked, fmt.Sprintf("%v: %v", g, a.Err))
+		}
+		g.Positions = make(map[kafka.TopicPartition]kafka.Offset, len(a.Value))
+		for tp, at := range a.Value { // any order
+			g.Positions[tp] = at.Offset
+		}
 	}
 	return all
 }
 
-// planGroups resets each share group, because it may have acknowledged records beyond its start.
-func (t *tieredTool) planGroups(tp kafka.TopicPartition, end kafka.Offset) (groupPlan, error) {
-	s := groupPlan{partition: tp}
-	var active []string
-	for _, g := range t.groups() {
-		at, reads := g.positions[tp]
-		move := groupMove{g, min(at.Offset, end), at.Offset == unknownStart}
+func (t *tieredTool) moveGroups(s tieredplan.GroupPlan) error {
+	commits, starts := map[string]map[kafka.TopicPartition]int64{}, map[string]kafka.Offset{}
+	for _, g := range s.Moves {
 		switch {
-		case !reads || at.Offset < 0 || (!g.shares && at.Offset == move.to):
-		case g.active && t.leaveGroups:
-			s.notes = append(s.notes, fmt.Sprintf("Leave %v as it is, because it has members. It may skip new records.", g))
-		case g.active:
-			active = append(active, g.String())
-		case move.later:
-			s.moves, s.notes = append(s.moves, move), append(s.notes, fmt.Sprintf("Move %v back to offset %d, if it has passed that. Start its members only afterwards.", g, move.to))
-		case at.Offset == move.to:
-			s.moves, s.notes = append(s.moves, move), append(s.notes, fmt.Sprintf("Let %v get all records from offset %d on again.", g, move.to))
+		case g.Later:
+		case g.Shares:
+			starts[g.Name] = g.To
 		default:
-			s.moves, s.notes = append(s.moves, move), append(s.notes, fmt.Sprintf("Move %v back from offset %d to %d.", g, at.Offset, move.to))
+			commits[g.Name] = map[kafka.TopicPartition]int64{s.Partition: g.To}
 		}
 	}
-	if active != nil {
-		return s, fmt.Errorf("%s may skip new records; stop the members so that this command can move them back, or use --leave-groups", t.someOf(active))
-	}
-	return s, nil
-}
-
-func (t *tieredTool) moveGroups(s groupPlan) (err error) {
-	for _, g := range s.moves {
-		switch {
-		case g.later:
-		case g.shares:
-			err = t.resetShareGroup(g.name, s.partition, g.to)
-		default:
-			err = t.Admin.AlterGroupOffsets(g.name, map[kafka.TopicPartition]int64{s.partition: g.to})
-		}
-		if err != nil {
-			return fmt.Errorf("move %v back: %w", g.reader, err)
+	answers := t.Admin.AlterOffsetsOfGroups(commits)
+	maps.Copy(answers, t.resetShareGroups(s.Partition, starts))
+	for _, g := range s.Moves {
+		if err := answers[g.Name].Err; err != nil {
+			return fmt.Errorf("move %v back: %w", g.Group, err)
 		}
 	}
 	return nil
 }
 
 // moveLaterGroups notes its failures, because a repetition of the command wouldn't find them.
-func (t *tieredTool) moveLaterGroups(s groupPlan) {
-	for _, g := range s.moves {
-		if !g.later {
-			continue
+func (t *tieredTool) moveLaterGroups(s tieredplan.GroupPlan) {
+	open, failed := map[string]kafka.Offset{}, map[string]error{}
+	for _, g := range s.Moves {
+		if g.Later {
+			open[g.Name] = g.To
 		}
-		err := t.poll(func(waited time.Duration) (bool, error) {
-			positions, err := t.sharePositions(g.name)
-			switch at, reads := positions[s.partition]; {
+	}
+	if len(open) == 0 {
+		return
+	}
+	err := t.poll(func(waited time.Duration) (bool, error) {
+		starts := map[string]kafka.Offset{}
+		for name, a := range t.sharePositions(slices.Collect(maps.Keys(open))...) { // any order
+			switch at, reads := a.Value[s.Partition]; {
 			case !reads || at.Offset < 0:
-				return true, err
-			case at.Offset != unknownStart:
-				return true, t.resetShareGroup(g.name, s.partition, min(at.Offset, g.to))
-			case waited > resumeTimeout:
-				return false, kerr.LeaderNotAvailable
+				failed[name] = a.Err
+			case at.Offset == tieredplan.UnknownStart:
+				continue
+			default:
+				starts[name] = min(at.Offset, open[name])
 			}
-			return false, nil
-		})
-		if err != nil {
+			delete(open, name)
+		}
+		for name, a := range t.resetShareGroups(s.Partition, starts) { // any order
+			failed[name] = a.Err
+		}
+		if len(open) > 0 && waited > resumeTimeout {
+			return false, kerr.LeaderNotAvailable
+		}
+		return len(open) == 0, nil
+	})
+	for name := range open { // any order
+		failed[name] = err
+	}
+	for _, g := range s.Moves {
+		if err := failed[g.Name]; err != nil {
 			t.unchecked = append(t.unchecked, g.String())
-			t.Env.Printf("Could not move %v: %v. If it has passed offset %d of %v, reset it with highwater share-groups.\n", g.reader, err, g.to, s.partition)
+			t.Env.Printf("Could not move %v: %v. If it has passed offset %d of %v, reset it with highwater share-groups.\n", g.Group, err, g.To, s.Partition)
 		}
 	}
 }
 
-func (t *tieredTool) sharePositions(group string) (map[kafka.TopicPartition]client.CommittedOffset, error) {
-	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}}
-	var answer kmsg.DescribeShareGroupOffsetsResponseGroup
-	_, _, err := t.Admin.GroupCoordinator("listShareGroupOffsets", group, req, func(resp kmsg.Response) int16 {
-		for _, answer = range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
-		}
-		return answer.ErrorCode
-	})
-	positions := map[kafka.TopicPartition]client.CommittedOffset{}
-	for _, topic := range answer.Topics {
+func (t *tieredTool) sharePositions(groups ...string) map[string]client.Answer[client.Committed] {
+	return client.CoordinatorCall[client.Committed]{
+		Name: "listShareGroupOffsets",
+		Request: func(groups []string) kmsg.Request {
+			req := new(kmsg.DescribeShareGroupOffsetsRequest)
+			for _, id := range groups {
+				req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: id})
+			}
+			return req
+		},
+		Read: func(_ []string, resp kmsg.Response, answer func(string, client.Committed, error)) {
+			for _, g := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
+				positions, err := shareStarts(&g)
+				answer(g.GroupID, positions, err)
+			}
+		},
+	}.Ask(t.Admin, groups...)
+}
+
+// shareStarts also returns the other partitions if one has an error.
+func shareStarts(g *kmsg.DescribeShareGroupOffsetsResponseGroup) (_ client.Committed, err error) {
+	positions := client.Committed{}
+	for _, topic := range g.Topics {
 		for _, p := range topic.Partitions {
 			tp := kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}
 			if p.ErrorCode == 0 {
 				positions[tp] = client.CommittedOffset{Offset: p.StartOffset}
 			} else if p.ErrorCode == kerr.LeaderNotAvailable.Code || p.ErrorCode == kerr.NotLeaderOrFollower.Code {
-				positions[tp] = client.CommittedOffset{Offset: unknownStart}
+				positions[tp] = client.CommittedOffset{Offset: tieredplan.UnknownStart}
 			} else if err == nil {
-				err = fmt.Errorf("%s-%d: %w", topic.Topic, p.Partition, kerr.ForCode(p.ErrorCode))
+				err = fmt.Errorf("%v: %w", tp, kerr.ForCode(p.ErrorCode))
 			}
 		}
 	}
-	return positions, cmp.Or(err, kerr.ForCode(answer.ErrorCode))
+	return positions, cmp.Or(groupError(g.ErrorCode), err)
 }
 
-func (t *tieredTool) resetShareGroup(group string, tp kafka.TopicPartition, start kafka.Offset) error {
-	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-		Topic: tp.Topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: tp.Partition, StartOffset: start}},
-	}}}
-	var code int16
-	_, _, err := t.Admin.GroupCoordinator("alterShareGroupOffsets", group, req, func(resp kmsg.Response) int16 {
-		answer := resp.(*kmsg.AlterShareGroupOffsetsResponse)
-		code = answer.ErrorCode
-		for _, topic := range answer.Topics {
-			for _, p := range topic.Partitions {
-				code = cmp.Or(code, p.ErrorCode)
+// resetShareGroups gives groups new start offsets in a partition.
+func (t *tieredTool) resetShareGroups(tp kafka.TopicPartition, starts map[string]kafka.Offset) map[string]client.Answer[struct{}] {
+	return client.CoordinatorCall[struct{}]{
+		Name: "alterShareGroupOffsets", OneKey: true,
+		Request: func(groups []string) kmsg.Request {
+			return &kmsg.AlterShareGroupOffsetsRequest{GroupID: groups[0], Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+				Topic: tp.Topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: tp.Partition, StartOffset: starts[groups[0]]}},
+			}}}
+		},
+		Read: func(groups []string, r kmsg.Response, answer func(string, struct{}, error)) {
+			resp := r.(*kmsg.AlterShareGroupOffsetsResponse)
+			code := resp.ErrorCode
+			for _, topic := range resp.Topics {
+				for _, p := range topic.Partitions {
+					code = cmp.Or(code, p.ErrorCode)
+				}
 			}
-		}
-		return code
-	})
-	return cmp.Or(err, kerr.ForCode(code))
+			answer(groups[0], struct{}{}, groupError(code))
+		},
+	}.Ask(t.Admin, slices.Collect(maps.Keys(starts))...)
+}
+
+// groupError is kerr.ForCode, except for the codes after which the client looks for the coordinator
+// again. It only knows those in its own type.
+func groupError(code int16) error {
+	switch code {
+	case kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code:
+		return client.CodeError(code, nil)
+	}
+	return kerr.ForCode(code)
 }

@@ -1,25 +1,24 @@
-package maintain
+package tieredplan
 
 import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/tiered"
-	"github.com/highwater/highwater/internal/tiered/aiven"
 )
 
 // The bucket has the offsets 10 to 29 in two complete segments, and one segment of unknown length.
 func TestResumeRefusesIncompleteEdges(t *testing.T) {
-	r := &resumer{tieredTool: new(tieredTool)}
+	r := &resumer{Planner: &Planner{Options: Options{SomeOf: func(names []string) string { return names[0] }}}}
 	for _, start := range []kafka.Offset{10, 20} {
 		s := tiered.Segment{ID: kafka.UUID{byte(start)}, Start: start, Last: start + 9, Epochs: []tiered.Epoch{{Start: start}}}
 		for _, s.State = range []tiered.State{tiered.CopyStarted, tiered.CopyFinished} {
-			r.catalog.Apply(tiered.Record{Segment: s})
+			r.Catalog.Apply(tiered.Record{Segment: s})
 		}
 	}
 	f := func(name string, incomplete, deleted kafka.Offset, refuses bool) {
 		t.Helper()
-		p := &tieredPartition{incomplete: []*aiven.Stored{{Start: incomplete}}}
+		p := &Partition{incomplete: []*Stored{{Start: incomplete}}}
 		if err := r.checkEdges(p, deleted, 10, 30); (err != nil) != refuses {
 			t.Errorf("%s: %v", name, err)
 		}
