@@ -75,7 +75,11 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	if b.Uncleanable != nil {
 		uncleanable = b.Uncleanable()
 	}
-	for _, d := range b.Replicas().LogDirs(want) {
+	dirs := b.Replicas().LogDirs(want)
+	if extension.Disks.IsSet(&req.UnknownTags) {
+		extension.Disks.SetJSON(&resp.UnknownTags, b.dirFacts(dirs))
+	}
+	for _, d := range dirs {
 		rd := kmsg.NewDescribeLogDirsResponseDir()
 		rd.Dir = d.Name
 		switch {
@@ -98,6 +102,18 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	respond(r, resp)
 	return nil
+}
+
+func (b *Broker) dirFacts(dirs []replica.LogDir) map[string]balance.DirFacts {
+	all := map[string]balance.DirFacts{}
+	for _, d := range dirs {
+		f := balance.DirFacts{Reserve: d.Space.Reserve, Leaving: d.Deleted}
+		if b.FileSystemOf != nil {
+			f.Device, f.Withheld = b.FileSystemOf(d.Name)
+		}
+		all[d.Name] = f
+	}
+	return all
 }
 
 // describeLogs adds a directory's logs to the response, grouped by topic.

@@ -80,6 +80,8 @@ type Broker struct {
 	MemoryShortage func() (admission.MemoryShortage, bool)
 	// ConversionShortage is the same for the memory of conversions for old consumers.
 	ConversionShortage func() (admission.MemoryShortage, bool)
+	// FileSystemOf returns a log directory's part of balance.DirFacts. It may be nil.
+	FileSystemOf func(dir string) (device uint64, withheld int64)
 	// Durability answers doctor's question about syncs. It may be nil.
 	Durability func() extension.DurabilityReport
 	// Uncleanable returns the errors that have stopped the compaction of logs. It may be nil.

@@ -93,7 +93,9 @@ roll @main --yes --force --accept-outage orders --restart touch${IFS}{DIR}/{id} 
 drain @main --yes --force --accept-outage orders 1 --parallel 1 => It is not possible
 drain @main --yes 1 --undo => Nothing was changed (--dry-run)
 balance @main --yes --force --parallel 1 --disable-rack-aware => nothing to do
-balance @main --yes --leaders-only => nothing to do
+balance @main --yes --leaders-only --exclude-broker 1 => nothing to do
+balance @main --yes --topic orders --replication-factor 1 --accept-outage orders => nothing to do
+drain @main --yes 1 --exclude-broker 7 => not a broker
 undelete @main --list --topic-id AAAAAAAAAAAAAAAAAAAAAg => No deleted topics
 undelete @main --yes --topic gone --force => Nothing was changed (--dry-run)
 undelete @main --yes --topic gone --as back => Nothing was changed (--dry-run)

@@ -132,16 +132,16 @@ func TestJSONOfMaintenance(t *testing.T) {
 	v.Create("a")
 	f := func(command string, status int, want string) { t.Helper(); expectJSON(t, v, command, status, want) }
 	const broker = `{"id": 1, "rack": "", "live": true, "cordoned": false,
-		"before": {"replicas": 1, "preferredLeaders": 1, "bytes": 0}, "after": {"replicas": 1, "preferredLeaders": 1, "bytes": 0}}`
+		"before": {"replicas": 1, "preferredLeaders": 1, "bytes": 0, "diskPercent": "#", "traffic": 0}, "after": {"replicas": 1, "preferredLeaders": 1, "bytes": 0, "diskPercent": "#", "traffic": 0}}`
 	const offline = `{"kind": "offline", "partition": "a-0", "text": "a-0…"}`
 
 	f("doctor", 0, `{"healthy": true, "brokers": 1, "partitions": 1, "items": [], "errors": []}`)
 	f("doctor --watch 0s", 2, `{"errors": ["--watch needs…"]}`)
-	f("balance", 0, `{"state": "nothing-to-do", "reasons": [], "unchecked": [], "moves": [], "brokers": [`+broker+`], "elections": 0, "errors": []}`)
-	f("drain 1 --yes", 1, `{"state": "refused", "reasons": [{"kind": "impossible", "partition": "a-0", "text": "…"}], "unchecked": "*", "moves": [], "brokers": [], "errors": []}`)
-	f("drain 9 --yes", 2, `{"state": "not-started", "reasons": [], "unchecked": "*", "moves": [], "brokers": [], "errors": ["9…"]}`)
+	f("balance", 0, `{"hasTraffic": true, "state": "nothing-to-do", "reasons": [], "unchecked": [], "moves": [], "brokers": [`+broker+`], "elections": 0, "errors": []}`)
+	f("drain 1 --yes", 1, `{"hasTraffic": false, "state": "refused", "reasons": [{"kind": "impossible", "partition": "a-0", "text": "…"}], "unchecked": "*", "moves": [], "brokers": [], "errors": []}`)
+	f("drain 9 --yes", 2, `{"hasTraffic": false, "state": "not-started", "reasons": [], "unchecked": "*", "moves": [], "brokers": [], "errors": ["9…"]}`)
 	for options, state := range map[string]string{"--dry-run": "dry-run", "--yes": "done"} {
-		f("drain 1 --undo "+options, 0, `{"state": "`+state+`", "reasons": [], "unchecked": [], "moves": [], "brokers": [], "uncordon": [1], "errors": []}`)
+		f("drain 1 --undo "+options, 0, `{"hasTraffic": false, "state": "`+state+`", "reasons": [], "unchecked": [], "moves": [], "brokers": [], "uncordon": [1], "errors": []}`)
 	}
 	const roll = `", "reasons": ["*", ` + offline + `], "unchecked": "*", "restarts": [{"node": 1, "command": "exit${IFS}1", "done": false}], "leftOut": [], "errors": `
 	f("roll --restart exit${IFS}{id}", 1, `{"state": "refused`+roll+`[]}`)
@@ -154,7 +154,7 @@ func TestJSONOfMaintenance(t *testing.T) {
 		{"level": "note", "kind": "election", "title": "…", "names": [], "details": [], "advice": "…"},
 		{"level": "finding", "kind": "broker", "node": 2, "title": "Broker 2…", "names": [], "details": "*", "advice": ""},
 		{"level": "risk", "kind": "risk", "title": "…", "names": ["a", "b"], "details": [], "advice": "…"}, "*"], "errors": []}`)
-	f("drain 2 --dry-run --force", 0, `{"state": "dry-run", "reasons": "*", "unchecked": "*", "brokers": "*", "cordon": [], "errors": [],
+	f("drain 2 --dry-run --force", 0, `{"hasTraffic": true, "state": "dry-run", "reasons": "*", "unchecked": "*", "brokers": "*", "cordon": [], "errors": [],
 		"moves": [{"topic": "b", "partition": 1, "from": [2], "to": [1], "bytes": 0, "inProgress": false}]}`)
 	hasty := tooltest.WriteIn(t, t.TempDir(), "hasty", "request.timeout.ms=500\ndefault.api.timeout.ms=500\n")
 	f("get-offsets --topic b --command-config "+hasty, 1, `{"offsets": [{"topic": "b", "partition": 0, "offset": 0}], "errors": ["b-1…"]}`)

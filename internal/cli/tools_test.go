@@ -78,7 +78,7 @@ func TestIgnoredOptions(t *testing.T) {
 	}
 	const excluded, ignored = "can't be used with", "would be ignored"
 	f(1, "topics --alter --topic a --partitions 2 --replication-factor 3", `Option "[replication-factor]" can't be used with option "[alter]"`)
-	f(1, "topics --alter --topic a --replication-factor 3", "Use kafka-reassign-partitions")
+	f(1, "topics --alter --topic a --replication-factor 3", "highwater balance --topic TOPIC --replication-factor N")
 	f(1, "topics --delete --topic a --topic-id AAAAAAAAAAAAAAAAAAAAAg", excluded)
 	f(1, "topics --delete --topic a --delete-config retention.ms", excluded)
 	f(1, "topics --delete --topic a —dry-run", "not a recognized option")

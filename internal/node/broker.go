@@ -334,6 +334,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		MemoryShortage:       n.memoryShortage,
 		ConversionShortage:   n.conversionShortage,
 		Durability:           n.durability,
+		FileSystemOf:         n.fileSystemOf,
 		Uncleanable:          func() map[kafka.TopicPartition]error { return b.disks.Uncleanable() },
 		UsualUnpacked:        n.budgets().UsualUnpacked,
 		MaxUnpacked:          n.budgets().MaxUnpacked,

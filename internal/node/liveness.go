@@ -26,7 +26,7 @@ import (
 // newLiveness returns the loop that judges other nodes. If failure detection is off, it gets no
 // evidence and never runs.
 func (n *Node) newLiveness() *livenessloop.Loop {
-	devices := new(osfs.Devices)
+	devices := &n.devices
 	for _, dir := range n.static.LogDirs {
 		devices.Find(dir)
 	}
@@ -181,4 +181,14 @@ func (n *Node) ping(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, 
 func (d watchedDir) Probe() error {
 	d.devices.Find(d.Path()) // the disk may have been replaced
 	return d.Space().Probe()
+}
+
+// fileSystemOf implements api.Broker.FileSystemOf, which names a directory by its absolute path.
+func (n *Node) fileSystemOf(name string) (device uint64, withheld int64) {
+	for _, dir := range n.static.LogDirs {
+		if absolute(dir) == name {
+			return n.devices.FileSystem(dir)
+		}
+	}
+	return 0, 0
 }

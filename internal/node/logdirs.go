@@ -473,6 +473,7 @@ func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, 
 			return logs.Refused, nil
 		},
 		Adopt: func(d *replica.Dir, startReplicas func(time.Time)) {
+			o.devices.Find(path) // the disk may be another one
 			o.betweenImages(func() {
 				o.dirs.put(d)
 				startReplicas(time.Now())

@@ -345,7 +345,7 @@ func (t *reassignTool) start(text []byte) error {
 		for k := range p.dirs {
 			ids = append(ids, k.broker)
 		}
-		if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttle was not set", []client.Property{{Key: moveRate, Value: fmt.Sprint(dirsRate)}}, nil); err != nil {
+		if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttle was not set", []client.Property{{Key: MoveRate, Value: fmt.Sprint(dirsRate)}}, nil); err != nil {
 			return err
 		}
 		t.Env.Printf("The replica-alter-dir throttle limit was set to %d B/s\n", dirsRate)
@@ -512,7 +512,7 @@ func (t *reassignTool) clearThrottles(nodes []ClusterNode, p *Plan) error {
 		return "s"
 	}
 	t.Env.Printf("Clearing broker-level throttles on broker%s %s\n", plural(len(ids)), tool.JoinInts(ids, ","))
-	if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttles were not removed", nil, []string{client.LeaderRate, client.FollowerRate, moveRate}); err != nil {
+	if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttles were not removed", nil, []string{client.LeaderRate, client.FollowerRate, MoveRate}); err != nil {
 		return err
 	}
 	topics := java.StringOrder(p.topics(), 0)

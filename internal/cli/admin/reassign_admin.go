@@ -237,6 +237,14 @@ func replicaDirs(a *client.Admin, nodes []ClusterNode, of []replicaKey) (map[rep
 	return out, nil
 }
 
+// DirsOfReplica returns the log directory of a replica, and the one to which it is being moved.
+// Either may be "".
+func DirsOfReplica(a *client.Admin, broker int32, p kafka.TopicPartition) (current, future string, err error) {
+	key := replicaKey{p, broker}
+	dirs, err := replicaDirs(a, []ClusterNode{{ID: broker}}, []replicaKey{key})
+	return dirs[key].current, dirs[key].future, err
+}
+
 // currentDirs returns the log directories of all replicas on live brokers.
 func (t *reassignTool) currentDirs(nodes []ClusterNode, replicas map[kafka.TopicPartition][]int32) (map[replicaKey]replicaDir, error) {
 	var keys []replicaKey

@@ -20,7 +20,8 @@ const (
 		"The --additional flag can also be used to change the throttle by resubmitting the current reassignment."
 	verifyPeriodically = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed."
 
-	moveRate = "replica.alter.log.dirs.io.max.bytes.per.second"
+	// MoveRate throttles the moves between log directories.
+	MoveRate = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
 // ThrottleMoves limits the rate of all moves. It lists the moving replicas in their topics' configs

@@ -53,7 +53,7 @@ func (f *finisher) addReplicas(v *view, grownFrom int) error {
 	for _, t := range internalTopics {
 		internal[t.Name] = f.number(t.ReplicationFactorKey)
 	}
-	moves := moreReplicas(v.Cluster, func(p safety.Partition) int {
+	moves := moreReplicas(v.Cluster, func(p balance.Partition) int {
 		if f.goal.AllTopics && len(p.Replicas) == grownFrom && grownFrom < f.goal.Nodes {
 			return cmp.Or(internal[p.ID.Topic], others)
 		}
@@ -65,58 +65,20 @@ func (f *finisher) addReplicas(v *view, grownFrom int) error {
 		}
 		return nil
 	}
-	if err := objection("add replicas", safety.Reassign(v.Cluster, moves)); err != nil {
+	verdict := safety.Reassign(v.Cluster, moves)
+	if err := objection("add replicas", verdict); err != nil {
 		return err
+	}
+	for _, text := range verdict.Unchecked {
+		f.say("Note: %s.", text)
 	}
 	f.say("Adding replicas to %s.", tool.Many(len(moves), "partition"))
 	return progress(v.conn.Move(moves))
 }
 
-// moreReplicas plans the wanted number of replicas, as far as there are open brokers. It prefers
-// racks that a partition doesn't use yet, then brokers with few replicas, and spreads the leaders.
-func moreReplicas(c *safety.Cluster, wanted func(safety.Partition) int) (moves []safety.Move) {
-	open, _ := c.Layout()
-	load := map[kafka.BrokerID]int{}
-	for _, p := range c.Partitions {
-		for _, id := range p.Replicas {
-			load[id]++
-		}
-	}
-	var grown []balance.Partition
-	for _, p := range c.Partitions {
-		replicas := slices.Clone(p.Replicas)
-		inRack := func(rack string) (n int) {
-			for _, id := range replicas {
-				if b, _ := c.Broker(id); b.Rack == rack {
-					n++
-				}
-			}
-			return n
-		}
-		for len(replicas) < wanted(p) {
-			free := slices.DeleteFunc(slices.Clone(open), func(b balance.Broker) bool { return slices.Contains(replicas, b.ID) })
-			if len(free) == 0 {
-				break
-			}
-			best := slices.MinFunc(free, func(a, b balance.Broker) int { return cmp.Or(inRack(a.Rack)-inRack(b.Rack), load[a.ID]-load[b.ID]) })
-			replicas = append(replicas, best.ID)
-			load[best.ID]++
-		}
-		if len(replicas) > len(p.Replicas) {
-			grown = append(grown, balance.Partition{ID: p.ID, Replicas: replicas})
-		}
-	}
-	reordered := map[kafka.TopicPartition][]kafka.BrokerID{}
-	for _, m := range balance.Leaders(open, grown) {
-		reordered[m.Partition] = m.Replicas
-	}
-	for _, p := range grown {
-		if order, ok := reordered[p.ID]; ok {
-			p.Replicas = order
-		}
-		moves = append(moves, safety.Move{Partition: p.ID, Replicas: p.Replicas})
-	}
-	return moves
+// moreReplicas plans the wanted number of replicas, as far as there are open brokers.
+func moreReplicas(c *safety.Cluster, wanted func(balance.Partition) int) []safety.Move {
+	return c.Layout().Resize(func(p balance.Partition) int { return max(len(p.Replicas), wanted(p)) })
 }
 
 // setMinISR applies the settings that a node's file only determines when the cluster or the topic

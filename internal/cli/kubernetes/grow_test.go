@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -53,7 +54,7 @@ func TestMoreReplicas(t *testing.T) {
 		c.Partitions = append(c.Partitions, safety.Partition{ID: kafka.TopicPartition{Topic: "t", Partition: i}, Replicas: []kafka.BrokerID{0}})
 	}
 	var replicas, leaders [5]int
-	for _, m := range moreReplicas(&c, func(safety.Partition) int { return 3 }) {
+	for _, m := range moreReplicas(&c, func(balance.Partition) int { return 3 }) {
 		leaders[m.Replicas[0]]++
 		for _, id := range m.Replicas {
 			replicas[id]++

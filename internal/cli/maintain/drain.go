@@ -51,6 +51,11 @@ func drainCommand(base *maintenance) error {
 	if m.Has(undo) && m.Has(m.acceptOutage) {
 		return errors.New("--undo causes no outage; leave out --accept-outage")
 	}
+	for _, id := range ids {
+		if slices.Contains(m.excluded, id) {
+			return fmt.Errorf("broker %d can't be both drained and excluded", id)
+		}
+	}
 	if err := m.connect(); err != nil {
 		return err
 	}
@@ -129,6 +134,9 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 }
 
 func (m *mover) planDrain(v *clusterView, ids []kafka.BrokerID) ([]safety.Move, error) {
+	if err := m.narrow(v); err != nil {
+		return nil, err
+	}
 	moves, _ := safety.DrainPlan(&v.Cluster, ids...)
 	verdict := safety.Drain(&v.Cluster, ids...)
 	if !verdict.Has(safety.Invalid) && !verdict.Has(safety.Impossible) {

@@ -29,7 +29,7 @@ type maintenance struct {
 
 	bootstrap, commandConfig, verbose *tool.Option
 	yes, force, dryRun                *tool.Option // nil in commands that change nothing
-	acceptOutage                      *tool.Option // nil except in drain and roll
+	acceptOutage                      *tool.Option // nil except in drain, balance and roll
 
 	accepted map[safety.Reason]bool // the outages that were printed
 

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -31,17 +32,21 @@ type mover struct {
 	throttled map[string]bool // topics
 	resizes   bool            // the moves may change the number of replicas
 	drains    bool            // it takes over the controller's moves away from a lost broker
+	excluded  []kafka.BrokerID
 	report    *movesReport
 }
 
 // movesReport is the JSON of drain and balance, which is a public interface.
 type movesReport struct {
-	Change    *change          `json:",embed"`
-	Moves     []plannedMove    `json:"moves"`
-	Brokers   []plannedBroker  `json:"brokers"`
-	Elections *int             `json:"elections,omitzero"` // only in balance
-	Cordon    []kafka.BrokerID `json:"cordon,omitzero"`    // only in drain
-	Uncordon  []kafka.BrokerID `json:"uncordon,omitzero"`  // only in drain --undo
+	Change     *change          `json:",embed"`
+	Moves      []plannedMove    `json:"moves"`
+	Brokers    []plannedBroker  `json:"brokers"`
+	HasTraffic bool             `json:"hasTraffic"`
+	DirMoves   []dirMove        `json:"directoryMoves,omitzero"`
+	Skipped    []string         `json:"skipped,omitzero"`
+	Elections  *int             `json:"elections,omitzero"` // only in balance
+	Cordon     []kafka.BrokerID `json:"cordon,omitzero"`    // only in drain
+	Uncordon   []kafka.BrokerID `json:"uncordon,omitzero"`  // only in drain --undo
 }
 
 type plannedMove struct {
@@ -68,6 +73,8 @@ type brokerLoad struct {
 	Replicas int64 `json:"replicas"`
 	Leaders  int64 `json:"preferredLeaders"`
 	Bytes    int64 `json:"bytes"`
+	Disk     int   `json:"diskPercent"` // -1 if unknown
+	Traffic  int64 `json:"traffic"`     // bytes a second; -1 if unknown
 }
 
 // perRequest limits the partitions in a request, far below the controller's limit of 10,000.
@@ -81,6 +88,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 		"Those partitions can then be unavailable, and with fewer replicas in sync, one more failure can lose records.")
 	throttle := m.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives moving replicas.")
 	parallel := m.Value("parallel", "partitions", "How many partitions are copied at the same time.").Default("20")
+	exclude := m.Value("exclude-broker", "id", "Move no replica to this broker, and leave its replicas and leaders alone. Can be repeated.")
 	m.JSONFlag(aboutJSONPlan)
 	if err := m.parseArgs(about); err != nil {
 		return nil, err
@@ -93,9 +101,24 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	if err != nil || n < 1 || n > perRequest {
 		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
 	}
+	excluded, err := nodeIDs(m.All(exclude))
+	if err != nil {
+		return nil, fmt.Errorf("--exclude-broker: %w", err)
+	}
 	report := &movesReport{Change: &m.change}
 	m.Env.Result(report, nil)
-	return &mover{maintenance: m, rate: rate, parallel: n, throttled: map[string]bool{}, report: report}, nil
+	return &mover{maintenance: m, rate: rate, parallel: n, throttled: map[string]bool{}, excluded: excluded, report: report}, nil
+}
+
+// narrow adds the operator's limits to a view that a plan will use.
+func (m *mover) narrow(v *clusterView) error {
+	for _, id := range m.excluded {
+		if _, registered := v.Broker(id); !registered {
+			return fmt.Errorf("--exclude-broker: node %d is not a broker of this cluster", id)
+		}
+	}
+	v.Excluded, v.CopyRate = m.excluded, m.rate
+	return nil
 }
 
 // steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
@@ -137,17 +160,27 @@ func (v *clusterView) describeMoves(moves []safety.Move) (planned []plannedMove,
 				if i == 0 {
 					l.Leaders++
 				}
-				to[id] = brokerLoad{l.Replicas + 1, l.Leaders, l.Bytes + p.Size}
+				l.Replicas, l.Bytes, l.Traffic = l.Replicas+1, l.Bytes+p.Size, l.Traffic+balance.Traffic(p.In, p.Out, len(replicas), i == 0)
+				to[id] = l
 			}
 		}
-		if target[p.ID] == nil {
-			target[p.ID] = p.Target()
-		}
 		add(before, p.Replicas)
-		add(after, target[p.ID])
+		if replicas := target[p.ID]; replicas != nil {
+			add(after, replicas)
+		} else {
+			add(after, p.Target())
+		}
 	}
 	for _, b := range v.Brokers {
-		brokers = append(brokers, plannedBroker{b.ID, b.Rack, b.Live, b.Cordoned, before[b.ID], after[b.ID]})
+		x, y := before[b.ID], after[b.ID]
+		x.Disk, y.Disk = -1, -1
+		if b.Disk.Capacity > 0 {
+			x.Disk, y.Disk = b.Disk.Percent(0), max(b.Disk.Percent(y.Bytes-x.Bytes), 0)
+		}
+		if !v.HasTraffic {
+			x.Traffic, y.Traffic = -1, -1
+		}
+		brokers = append(brokers, plannedBroker{b.ID, b.Rack, b.Live, b.Cordoned, x, y})
 	}
 	return planned, brokers
 }
@@ -155,7 +188,7 @@ func (v *clusterView) describeMoves(moves []safety.Move) (planned []plannedMove,
 // printPlan prints a plan, and adds it to the report. drain may make more than one.
 func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 	planned, brokers := v.describeMoves(moves)
-	m.report.Moves, m.report.Brokers = append(m.report.Moves, planned...), brokers
+	m.report.Moves, m.report.Brokers, m.report.HasTraffic = append(m.report.Moves, planned...), brokers, v.HasTraffic
 	var lines []string
 	var bytes int64
 	for _, p := range planned {
@@ -170,7 +203,7 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(planned), "partition"), clusterview.SizeText(bytes))
 	m.printList(lines)
 	w := tabwriter.NewWriter(m.Env.Stdout, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "\nBROKER\tRACK\tREPLICAS\tPREFERRED LEADERS\tSIZE")
+	fmt.Fprintln(w, "\nBROKER\tRACK\tREPLICAS\tPREFERRED LEADERS\tSIZE\tDISK\tTRAFFIC")
 	for _, b := range brokers {
 		x, y, state := b.Before, b.After, ""
 		if !b.Live {
@@ -178,16 +211,29 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		} else if b.Cordoned {
 			state = " (cordoned)"
 		}
-		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.Replicas, y.Replicas, x.Leaders, y.Leaders, clusterview.SizeText(x.Bytes), clusterview.SizeText(y.Bytes))
+		disk, traffic := "-", "-"
+		if x.Disk >= 0 {
+			disk = fmt.Sprintf("%d%% -> %d%%", x.Disk, y.Disk)
+		}
+		if x.Traffic >= 0 {
+			traffic = fmt.Sprintf("%s/s -> %s/s", clusterview.SizeText(x.Traffic), clusterview.SizeText(y.Traffic))
+		}
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\t%s\t%s\n", b.ID, state, cmp.Or(b.Rack, "-"),
+			x.Replicas, y.Replicas, x.Leaders, y.Leaders, clusterview.SizeText(x.Bytes), clusterview.SizeText(y.Bytes), disk, traffic)
 	}
 	fmt.Fprintln(w)
+	if !v.HasTraffic {
+		fmt.Fprintln(w, "Some brokers don't report their traffic, as Kafka's don't. So the plan goes by sizes and numbers.")
+	}
 	return w.Flush()
 }
 
 // carryOut starts moves a few at a time and waits until all have ended. That may take hours, so it
 // asks package safety again before each start.
 func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
-	waiting, total := slices.Clone(moves), planned.BytesLeft(moves...)
+	waiting := slices.Clone(moves)
+	var past forecast
+	var diagnosed time.Time
 	if len(planned.Ongoing) > 0 {
 		m.resume = resumeMoves
 	}
@@ -220,9 +266,9 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			}
 		}
 		done, bytes := len(moves)-len(left), v.BytesLeft(left...)
-		outlook := clusterview.TimeLeft(elapsed, total-bytes, bytes)
-		if bytes == 0 {
-			outlook = clusterview.TimeLeft(elapsed, int64(done), int64(len(left)))
+		outlook, still := past.add(workLeft{elapsed, bytes, int64(len(left))})
+		if still && time.Since(diagnosed) >= recently {
+			outlook, diagnosed, m.reported = m.whyStill(v, running), time.Now(), time.Time{}
 		}
 		for _, r := range safety.Reassign(&v.Cluster, running).Reasons {
 			if r.Kind == safety.Stuck {

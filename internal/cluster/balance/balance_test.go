@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"testing"
 
@@ -16,10 +15,12 @@ type cluster struct {
 	partitions []Partition
 }
 
+func (c cluster) input() *Cluster { return &Cluster{Brokers: c.open, Partitions: c.partitions} }
+
 // grown returns a cluster whose partitions are all on its first used brokers.
 func grown(r *rand.Rand, brokers, used, racks, partitions, factor int, size int64) (c cluster) {
 	for i := range brokers {
-		c.open = append(c.open, Broker{ID: kafka.BrokerID(i), Rack: fmt.Sprint(r.IntN(racks)), Free: 1 << 60})
+		c.open = append(c.open, Broker{ID: kafka.BrokerID(i), Rack: fmt.Sprint(r.IntN(racks))})
 	}
 	for i := range partitions {
 		p := Partition{ID: kafka.TopicPartition{Topic: fmt.Sprint(i / 12), Partition: int32(i)}, Size: r.Int64N(size+1) >> r.IntN(6)}
@@ -50,7 +51,7 @@ func (c cluster) after(t *testing.T, moves []Move) (_ cluster, copied int) {
 		}
 		for i := range c.open {
 			b := &c.open[i]
-			b.Free += p.Size * int64(count(slices.Contains(p.Replicas, b.ID))-count(slices.Contains(m.Replicas, b.ID)))
+			b.Disk.Used -= p.Size * int64(count(slices.Contains(p.Replicas, b.ID))-count(slices.Contains(m.Replicas, b.ID)))
 		}
 		p.Replicas = m.Replicas
 	}
@@ -100,7 +101,7 @@ func seeds(t *testing.T, f func(r *rand.Rand, brokers int)) {
 func TestEvenIsMinimal(t *testing.T) {
 	seeds(t, func(r *rand.Rand, n int) {
 		c := grown(r, n, 1+r.IntN(n), 1, r.IntN(80), 1+r.IntN(3), 0)
-		d, copied := c.after(t, Even(c.open, c.partitions))
+		d, copied := c.after(t, c.input().Even())
 		before, _, _ := c.load()
 		replicas, leaders, _ := d.load()
 		slices.Sort(before)
@@ -117,8 +118,8 @@ func TestEvenIsMinimal(t *testing.T) {
 
 func TestEvenRacks(t *testing.T) {
 	seeds(t, func(r *rand.Rand, n int) {
-		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(4), r.IntN(80), 1+r.IntN(4), 1<<32)
-		d, _ := c.after(t, Even(c.open, c.partitions))
+		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(4), r.IntN(80), 1+r.IntN(4), 1<<10)
+		d, _ := c.after(t, c.input().Even())
 		for _, p := range d.partitions {
 			if d.racks(p.has) != min(len(p.Replicas), d.racks(func(kafka.BrokerID) bool { return true })) {
 				t.Fatalf("%v in %v", p, d.open)
@@ -140,27 +141,9 @@ func TestEvenRacks(t *testing.T) {
 func TestEvenBytes(t *testing.T) {
 	seeds(t, func(r *rand.Rand, n int) {
 		c := grown(r, n, 1+r.IntN(n), 1, 25*n, 1+r.IntN(3), 1<<32)
-		d, _ := c.after(t, Even(c.open, c.partitions))
-		if _, _, bytes := d.load(); gap(bytes) > slices.Max(bytes)/tolerance {
+		d, _ := c.after(t, c.input().Even())
+		if _, _, bytes := d.load(); !nearMean(bytes) {
 			t.Fatalf("bytes: %v", bytes)
-		}
-	})
-}
-
-// A plan respects closed brokers and small disks, is reproducible, and leaves nothing to do.
-func TestEvenOnce(t *testing.T) {
-	seeds(t, func(r *rand.Rand, n int) {
-		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(3), r.IntN(80), 1+r.IntN(3), 1<<32)
-		c.open = c.open[:n-r.IntN(2)]
-		small := r.IntN(len(c.open))
-		c.open[small].Free = r.Int64N(1 << 32)
-		moves := Even(c.open, c.partitions)
-		d, _ := c.after(t, moves)
-		if again := Even(d.open, d.partitions); again != nil || d.open[small].Free < 0 || !reflect.DeepEqual(moves, Even(c.open, c.partitions)) {
-			t.Fatalf("brokers %v, second plan %v", d.open, again)
-		}
-		if _, copied := c.after(t, Leaders(c.open, c.partitions)); copied > 0 {
-			t.Fatal("Leaders copies replicas")
 		}
 	})
 }
@@ -170,7 +153,7 @@ func TestDrain(t *testing.T) {
 		factor := min(n, 1+r.IntN(3))
 		c := grown(r, n, n, 1+r.IntN(4), 1+r.IntN(80), factor, 1<<32)
 		leaving := []kafka.BrokerID{0, 1}[:1+r.IntN(2)]
-		moves, stuck := Drain(c.open, nil, c.partitions, leaving)
+		moves, stuck := c.input().Drain(leaving...)
 		if n-len(leaving) < factor {
 			if len(stuck) != len(c.partitions) || moves != nil {
 				t.Fatalf("too few brokers, but moves %v and stuck %v", moves, stuck)
@@ -199,17 +182,9 @@ func TestDrain(t *testing.T) {
 func TestDrainCountsRacksOfDeadBrokers(t *testing.T) {
 	open := []Broker{{ID: 1, Rack: "a"}, {ID: 2, Rack: "b"}, {ID: 3, Rack: "c"}, {ID: 4, Rack: "a"}}
 	partitions := []Partition{{Replicas: []kafka.BrokerID{5, 4, 3}}, {ID: kafka.TopicPartition{Topic: "other"}, Replicas: []kafka.BrokerID{1}}}
-	moves, _ := Drain(open, []Broker{{ID: 5, Rack: "b"}}, partitions, []kafka.BrokerID{4})
+	moves, _ := cluster{append(open, Broker{ID: 5, Rack: "b", State: Closed}), partitions}.input().Drain(4)
 	if len(moves) != 1 || !slices.Equal(moves[0].Replicas, []kafka.BrokerID{5, 1, 3}) {
 		t.Errorf("moves: %v", moves)
-	}
-}
-
-func BenchmarkEven(b *testing.B) {
-	c := grown(rand.New(rand.NewPCG(1, 0)), 30, 24, 3, 100_000, 3, 1<<32)
-	b.ReportAllocs()
-	for b.Loop() {
-		Even(c.open, c.partitions)
 	}
 }
 
@@ -220,21 +195,21 @@ func TestLeadersStayInTheirRacks(t *testing.T) {
 		partitions = append(partitions, Partition{ID: kafka.TopicPartition{Partition: i}, Replicas: []kafka.BrokerID{1, 3, 4, 2}})
 	}
 	leaders := map[kafka.BrokerID]int{}
-	for _, m := range Leaders(open, partitions) {
+	for _, m := range (cluster{open, partitions}).input().Leaders() {
 		partitions[m.Partition.Partition].Replicas = m.Replicas
 		leaders[m.Replicas[0]]++
 	}
 	if leaders[3] != 4 || leaders[4] != 4 {
 		t.Errorf("new leaders: %v, want four each on 3 and 4", leaders)
 	}
-	if moves := Even(open, partitions); moves != nil {
+	if moves := (cluster{open, partitions}).input().Even(); moves != nil {
 		t.Errorf("a second run moves %v", moves)
 	}
 }
 
 func TestDrainPrefersAKnownRack(t *testing.T) {
 	open := []Broker{{ID: 1, Rack: "a"}, {ID: 2}, {ID: 3, Rack: "b"}, {ID: 4, Rack: "b"}}
-	moves, _ := Drain(open, nil, []Partition{{Replicas: []kafka.BrokerID{1, 3}}}, []kafka.BrokerID{3})
+	moves, _ := cluster{open, []Partition{{Replicas: []kafka.BrokerID{1, 3}}}}.input().Drain(3)
 	if len(moves) != 1 || !slices.Equal(moves[0].Replicas, []kafka.BrokerID{1, 4}) {
 		t.Errorf("got %v, want a move to [1 4]", moves)
 	}

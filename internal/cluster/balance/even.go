@@ -5,70 +5,81 @@ import (
 	"slices"
 )
 
-// These values are guesses.
-const (
-	// Two brokers store about the same if they differ by at most minGap bytes, or by at most one
-	// part in tolerance. Without that, every run would find something to move, because logs grow.
-	minGap    = 64 << 20
-	tolerance = 10
-	// choices is the number of replicas among which shift chooses. It keeps large clusters fast.
-	choices = 128
-)
-
-// Even spreads partitions over the brokers that accept replicas. An earlier goal wins over a later
-// one:
+// Even pursues all goals with the open brokers. It puts no partition into fewer racks, and fills no
+// disk above the Ceiling.
 //
-//  1. The replicas of each partition are spread over the racks as evenly as possible.
-//  2. No replica could move to a broker that has at least two replicas fewer.
-//  3. No exchange of two replicas would bring the bytes of two brokers noticeably closer.
-//  4. The numbers of preferred leaders are as even as the replicas allow.
-//
-// Each change improves one goal and harms no earlier one, so the search ends.
-func Even(open []Broker, partitions []Partition) []Move {
-	l := newLayout(open, partitions)
-	for l.spreadRacks() || l.level(compareReplicas, shift) || l.level(compareBytes, exchange) {
-	}
-	l.spreadLeaders()
+// Each step improves one goal and harms no earlier one, so the search ends. The order of the steps
+// only saves copies: filling a new broker by numbers evens out the rest on the way, and a change of
+// leader is tried before a copy.
+func (c *Cluster) Even() []Move {
+	l := newLayout(c)
+	l.search(l.followRanks, l.spreadRacks, l.relieveDisks, l.levelReplicas, l.levelBytes, l.handOverTraffic, l.moveTraffic, l.spreadLeaders)
 	return l.moves()
 }
 
-// Leaders evens out the preferred leaders only. Its moves copy no data.
-func Leaders(open []Broker, partitions []Partition) []Move {
-	l := newLayout(open, partitions)
-	l.spreadLeaders()
+// Leaders is like Even, but only reorders replicas. Its moves copy no data.
+func (c *Cluster) Leaders() []Move {
+	l := newLayout(c)
+	l.search(l.followRanks, l.handOverTraffic, l.spreadLeaders)
 	return l.moves()
+}
+
+// search repeats steps until none changes anything, and begins with the first after each change.
+func (l *layout) search(steps ...func() (changed bool)) {
+	changes := func(step func() bool) bool { return step() }
+	for l.tolerance = reluctant; slices.ContainsFunc(steps, changes); {
+		l.tolerance = thorough
+	}
 }
 
 func (l *layout) spreadRacks() (changed bool) {
-	for _, p := range l.partitions {
-		for !p.pinned {
-			from := slices.MaxFunc(p.on, func(a, b *broker) int { return cmp.Or(p.inRack(a)-p.inRack(b), compareReplicas(a, b)) })
-			crowd := p.inRack(from)
-			better := filter(l.open, func(b *broker) bool { return p.inRack(b)+1 < crowd && p.mayMove(from, b) })
-			if len(better) == 0 {
-				break
+	var crowded []*partition
+	for _, b := range l.open {
+		for i := range b.replicas {
+			if r := &b.replicas[i]; r.crowded && !r.fixed && l.racks > 1 {
+				crowded = append(crowded, r.partition)
 			}
-			p.move(from, slices.MinFunc(better, p.compareTargets))
+		}
+	}
+	for _, p := range crowded {
+		for l.spreadOne(p) {
 			changed = true
 		}
 	}
 	return changed
 }
 
-// mayMove reports whether a replica can move without being spread worse over the racks.
-func (p *partition) mayMove(from, to *broker) bool {
-	return !p.pinned && p.lacks(to) && p.Copied() <= to.Free && (from.Rack == to.Rack || p.inRack(to) < p.inRack(from))
+func (l *layout) spreadOne(p *partition) bool {
+	var from, to *broker
+	for _, b := range p.on {
+		if b.isOpen() && (from == nil || cmp.Or(p.inRack(b)-p.inRack(from), compareReplicas(b, from)) > 0) {
+			from = b
+		}
+	}
+	if from == nil || p.inRack(from) < 2 {
+		return false
+	}
+	r := &from.replicas[p.slots[slices.Index(p.on, from)]]
+	for _, b := range l.open {
+		if p.inRack(b)+1 < p.inRack(from) && l.mayMove(r, from, b) && (to == nil || l.compareTargets(p, b, to) < 0) {
+			to = b
+		}
+	}
+	if to != nil {
+		p.move(from, to)
+	}
+	return to != nil
 }
 
 // level calls improve for pairs of brokers, the fullest and the emptiest first, until it has failed
 // for every pair.
 func (l *layout) level(compare func(a, b *broker) int, improve func(from, to *broker) bool) (changed bool) {
-	order, failed := slices.Clone(l.open), map[[2]*broker]bool{}
+	order, failed := slices.Clone(l.open), make([]bool, len(l.open)*len(l.open))
 	step := func() bool {
 		slices.SortStableFunc(order, compare)
 		for i, from := range slices.Backward(order) {
 			for _, to := range order[:i] {
-				pair := [2]*broker{from, to}
+				pair := from.index*len(order) + to.index
 				if !failed[pair] && improve(from, to) {
 					return true
 				}
@@ -83,144 +94,87 @@ func (l *layout) level(compare func(a, b *broker) int, improve func(from, to *br
 	return changed
 }
 
-// shift moves one replica if that brings the brokers' numbers of replicas closer. It prefers a
-// replica that has to be copied anyway, then a topic that is uneven between the two, then the size
-// that evens out their bytes.
-func shift(from, to *broker) bool {
-	n := len(from.replicas)
-	gap := n - len(to.replicas)
-	if gap < 2 {
-		return false
-	}
-	// A large prime as the stride visits every replica once, and samples all topics early.
-	const stride = 15485863
-	var candidates []*partition
-	for i := 0; i < n && len(candidates) < choices; i++ {
-		if p := from.replicas[int64(i)*stride%int64(n)]; p.mayMove(from, to) {
-			candidates = append(candidates, p)
-		}
-	}
-	if len(candidates) == 0 {
-		return false
-	}
-	ideal := (from.bytes - to.bytes) / int64(gap)
-	var best *partition
-	var lowest [3]int64
-	for _, p := range candidates {
-		cost := [3]int64{
-			int64(count(slices.Contains(p.Replicas, from.ID)) - count(slices.Contains(p.Replicas, to.ID))),
-			int64(to.topics[p.ID.Topic] - from.topics[p.ID.Topic]),
-			max(p.Size-ideal, ideal-p.Size),
-		}
-		if best == nil || slices.Compare(cost[:], lowest[:]) < 0 {
-			best, lowest = p, cost
-		}
-	}
-	best.move(from, to)
-	return true
+// moreCopies is -1 if a move saves a copy of the plan, 0 if it only redirects one, and otherwise 1.
+func (p *partition) moreCopies(from, to *broker) int64 {
+	return int64(count(slices.Contains(p.Replicas, from.ID)) - count(slices.Contains(p.Replicas, to.ID)))
 }
 
-// exchange swaps a large replica of from for a small one of to, if that is worth the copying.
-func exchange(from, to *broker) bool {
-	gap := from.bytes - to.bytes
-	if gap <= max(minGap, from.bytes/tolerance) {
-		return false
-	}
-	back := filter(to.replicas, func(q *partition) bool { return q.mayMove(to, from) })
-	slices.SortFunc(back, func(p, q *partition) int { return cmp.Compare(p.Size, q.Size) })
-	var large, small *partition
-	var best int64
-	for _, p := range from.replicas {
-		if !p.mayMove(from, to) {
-			continue
+func distance(a, b int64) int64 { return max(a-b, b-a) }
+
+// relieveDisks moves replicas off the disks that are too full.
+func (l *layout) relieveDisks() bool {
+	room := func(b *broker, percent int) int64 { return b.Disk.roomBelow(percent) - b.gained }
+	fuller := func(a, b *broker) int { return cmp.Compare(room(b, Ceiling), room(a, Ceiling)) }
+	return l.level(fuller, func(from, to *broker) bool {
+		excess := -room(from, l.tolerance.full)
+		return excess > 0 && moveCheapest(from, to,
+			func(r *replica) bool { return l.surelyCounts(&l.bytes, r.size) && l.mayMove(r, from, to) },
+			func(r *replica) [3]int64 { return [3]int64{distance(r.size, excess)} })
+	})
+}
+
+func (l *layout) levelBytes() bool {
+	return l.level(compareBytes, func(from, to *broker) bool {
+		if !l.isHigh(&l.bytes, &from.bytes) || !l.closes(&from.bytes, &to.bytes, 1) {
+			return false
 		}
-		// The ideal partner is smaller by half of the gap.
-		i, _ := slices.BinarySearchFunc(back, p.Size-gap/2, func(q *partition, size int64) int { return cmp.Compare(q.Size, size) })
-		for _, q := range back[max(i-1, 0):min(i+1, len(back))] {
-			d := p.Size - q.Size
-			if gain := min(d, gap-d) - (p.Size+q.Size)/tolerance; gain > best {
-				large, small, best = p, q, gain
+		ideal := int64((from.bytes.with(0) - to.bytes.with(0)) / (1/from.bytes.fair + 1/to.bytes.fair))
+		ideal = min(ideal, from.bytes.amount-int64(from.bytes.fair))
+		return moveCheapest(from, to,
+			func(r *replica) bool {
+				return l.surelyCounts(&l.bytes, r.size) && l.closes(&from.bytes, &to.bytes, r.size) && l.mayMove(r, from, to)
+			},
+			func(r *replica) [3]int64 { return [3]int64{r.moreCopies(from, to), distance(r.size, ideal)} })
+	})
+}
+
+// levelReplicas prefers a replica that has to be copied anyway, then a topic that is uneven between
+// the two brokers, then the size that evens out their bytes.
+func (l *layout) levelReplicas() bool {
+	return l.level(compareReplicas, func(from, to *broker) bool {
+		gap := len(from.replicas) - len(to.replicas)
+		if gap < 2 || !l.straddlesMean(from, to) {
+			return false
+		}
+		ideal, a := (from.bytes.amount-to.bytes.amount)/int64(gap), l.allowance(from, to)
+		return moveCheapest(from, to,
+			func(r *replica) bool {
+				return a.takesBytes(r.size) && a.takesTraffic(r.traffic, r.whole) && l.mayMove(r, from, to) &&
+					(from.LeaderRank == to.LeaderRank || l.anyMayLead(r, from, to))
+			},
+			func(r *replica) [3]int64 {
+				return [3]int64{r.moreCopies(from, to), int64(to.topics[r.topic] - from.topics[r.topic]), distance(r.size, ideal)}
+			})
+	})
+}
+
+// straddlesMean reports whether the mean number of replicas lies between those of two brokers: that
+// of the cluster, or of their rack. Where disks differ, numbers can't be even. Brokers that both
+// give and take would then trade large replicas for small ones without end.
+func (l *layout) straddlesMean(from, to *broker) bool {
+	straddles := func(counts func(*broker) bool) bool {
+		var replicas, brokers int
+		for _, b := range l.open {
+			if counts(b) {
+				replicas, brokers = replicas+len(b.replicas), brokers+1
 			}
 		}
+		return len(from.replicas)*brokers > replicas && len(to.replicas)*brokers < replicas
 	}
-	if large == nil {
-		return false
-	}
-	large.move(from, to)
-	small.move(to, from)
-	return true
+	return straddles((*broker).isOpen) || (from.rack == to.rack && straddles(func(b *broker) bool { return b.rack == to.rack }))
 }
 
-// spreadLeaders reorders replicas. A busy broker may share no partition with an idle one. So it
-// looks for a chain of brokers in which each hands one partition to the next.
-func (l *layout) spreadLeaders() {
-	h := handovers{}
-	for _, p := range l.partitions {
-		if !p.pinned {
-			p.prefer(slices.MinFunc(p.on, func(a, b *broker) int { return a.LeaderRank - b.LeaderRank }))
-		}
-		h.add(p)
+// anyMayLead reports whether each replica has room for the leader's traffic after a move. A move
+// between ranks may change the leader.
+func (l *layout) anyMayLead(r *replica, from, to *broker) bool {
+	lacksRoom := func(b *broker) bool {
+		a := l.allowance(b, b)
+		return b != from && b.isOpen() && !a.takesTraffic(r.trafficOn(r.on[0]), r.whole)
 	}
-	order := slices.Clone(l.open)
-	for changed := true; changed; {
-		slices.SortStableFunc(order, func(a, b *broker) int { return compareLeaders(b, a) })
-		changed = slices.ContainsFunc(order, func(b *broker) bool { return h.relieve(b, order) })
-	}
+	return !lacksRoom(to) && !slices.ContainsFunc(r.on[1:], lacksRoom)
 }
 
-// handovers lists, for a pair of brokers, the partitions that the first leads and the second
-// follows. Outdated entries remain until find meets them.
-type handovers map[[2]*broker][]*partition
-
-func (h handovers) add(p *partition) {
-	if p.pinned {
-		return
-	}
-	for _, b := range p.on[1:] {
-		if b.LeaderRank == p.on[0].LeaderRank {
-			pair := [2]*broker{p.on[0], b}
-			h[pair] = append(h[pair], p)
-		}
-	}
-}
-
-func (h handovers) find(from, to *broker) *partition {
-	pair := [2]*broker{from, to}
-	for list := h[pair]; len(list) > 0; list = h[pair] {
-		// Take it from anywhere in the list. Otherwise one topic would give up all of its leaders.
-		i := int(uint32(len(list)) * 2654435761 >> 8 % uint32(len(list)))
-		if list[i].on[0] == from {
-			return list[i]
-		}
-		list[i] = list[len(list)-1]
-		h[pair] = list[:len(list)-1]
-	}
-	return nil
-}
-
-// relieve passes one leadership from busy along the shortest chain to the idlest broker in reach.
-func (h handovers) relieve(busy *broker, all []*broker) bool {
-	reached, via := []*broker{busy}, map[*broker]*partition{}
-	for i := 0; i < len(reached) && len(reached) < len(all); i++ {
-		for _, b := range all {
-			if b != busy && via[b] == nil {
-				via[b] = h.find(reached[i], b)
-				if via[b] != nil {
-					reached = append(reached, b)
-				}
-			}
-		}
-	}
-	b := slices.MinFunc(reached, compareLeaders)
-	if busy.leaders-b.leaders < 2 {
-		return false
-	}
-	for b != busy {
-		p := via[b]
-		previous := p.on[0]
-		p.prefer(b)
-		h.add(p)
-		b = previous
-	}
-	return true
-}
+func compareReplicas(a, b *broker) int { return len(a.replicas) - len(b.replicas) }
+func compareLeaders(a, b *broker) int  { return a.leaders - b.leaders }
+func compareBytes(a, b *broker) int    { return cmp.Compare(a.bytes.with(0), b.bytes.with(0)) }
+func compareTraffic(a, b *broker) int  { return cmp.Compare(a.traffic.amount, b.traffic.amount) }

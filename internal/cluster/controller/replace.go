@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/cluster/replace"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -126,7 +127,7 @@ func (x *replacer) startMoves(s *replace.Survey, began time.Time) Result {
 	if lost == kafka.NoBroker {
 		return x.withObstacle(Result{}, obstacle)
 	}
-	moves, obstacle := s.Plan(img, lost, maxReplacements-len(safeguard.NoteKeys(img, safeguard.MoveNote)))
+	moves, crowded, obstacle := s.Plan(img, lost, maxReplacements-len(safeguard.NoteKeys(img, safeguard.MoveNote)))
 	res := Result{Atomic: true}
 	for _, m := range moves {
 		t, id := img.Topic(m.Partition.Topic), m.Partition.Partition
@@ -143,6 +144,10 @@ func (x *replacer) startMoves(s *replace.Survey, began time.Time) Result {
 	} else {
 		res.Notices = []Notice{{"rebuilding the replicas of a lost broker on others",
 			[]any{"broker", lost, "away", began.Sub(x.away[lost]).Round(time.Second), "partitions", len(moves)}}}
+	}
+	if crowded != nil {
+		res.Notices = append(res.Notices, Notice{"a lost broker's replicas fill disks above the usual limit; add disks or brokers, and run highwater balance",
+			[]any{"brokers", crowded, "percent", balance.Ceiling}})
 	}
 	return x.withObstacle(res, obstacle)
 }

@@ -158,7 +158,7 @@ var safeguardRules = []struct {
 		}
 		k.after(70, unmoved, "can't ask broker 1")
 	}},
-	{"FreeSpace", mutant.Edit{planFile, `l.free[to] < p.Copied():`, `false:`}, func(k *losing) {
+	{"FreeSpace", mutant.Edit{planFile, `l.room(to) < p.Copied():`, `false:`}, func(k *losing) {
 		k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) { r.Dirs[0].UsableBytes = 550 }
 		k.after(70, unmoved, "lacks free space")
 	}},
@@ -171,7 +171,7 @@ var safeguardRules = []struct {
 		}
 		k.after(70, moving, "")
 	}},
-	{"RunningMovesNeedSpace", mutant.Edit{planFile, `l.free[b] -= max(`, `_ = max(`}, func(k *losing) {
+	{"RunningMovesNeedSpace", mutant.Edit{planFile, `disk.Used += max(`, `_ = max(`}, func(k *losing) {
 		k.create("u", -1, -1, []int32{1})
 		k.move("u", 1, 2, 4)
 		k.after(70, unmoved, "lacks free space")

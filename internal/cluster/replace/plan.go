@@ -18,24 +18,24 @@ func MayBeLast(image *metadata.Image, topic kafka.TopicID, id int32, p *metadata
 	return unclean || anyUnclean || p.Leader == kafka.NoBroker || p.Incomplete(p.Leader)
 }
 
-// Plan returns at most limit moves away from the lost broker. obstacle says why some other replica
-// must stay, or is empty.
-func (s *Survey) Plan(image *metadata.Image, lost kafka.BrokerID, limit int) (moves []balance.Move, obstacle string) {
-	l := layout{image: image, lost: lost, racks: kafka.RackRule{Racks: safeguard.Racks(image)}, free: map[kafka.BrokerID]int64{}}
+// Plan returns at most limit moves away from the lost broker. crowded has the brokers that they
+// fill above balance.Ceiling. obstacle says why some other replica must stay, or is empty.
+func (s *Survey) Plan(image *metadata.Image, lost kafka.BrokerID, limit int) (moves []balance.Move, crowded []kafka.BrokerID, obstacle string) {
+	l := layout{image: image, lost: lost, racks: kafka.RackRule{Racks: safeguard.Racks(image)}, disks: map[kafka.BrokerID]*balance.Disk{}}
 	for b := range image.Brokers() {
 		switch r := s.of(b.ID); {
 		case !b.Active():
 		case r.err != nil:
-			return nil, fmt.Sprintf("The controller can't ask broker %d about its disks: %v. It needs the inter-broker listener, and Describe on the cluster.", b.ID, r.err)
+			return nil, nil, fmt.Sprintf("The controller can't ask broker %d about its disks: %v. It needs the inter-broker listener, and Describe on the cluster.", b.ID, r.err)
 		case r.rolling:
-			return nil, "A roll is running."
-		default:
-			l.free[b.ID] = r.free
+			return nil, nil, "A roll is running."
+		case r.open:
+			l.disks[b.ID] = new(r.disk)
 		}
 	}
 	l.addPartitions(s)
 	moves = l.place(limit)
-	return moves, l.obstacle
+	return moves, l.crowded, l.obstacle
 }
 
 // layout is the input for package balance.
@@ -43,9 +43,10 @@ type layout struct {
 	image      *metadata.Image
 	lost       kafka.BrokerID
 	racks      kafka.RackRule
-	free       map[kafka.BrokerID]int64 // of the active brokers, after the moves so far
-	partitions []balance.Partition      // only those that may move have the lost broker
-	obstacle   string                   // the first one
+	disks      map[kafka.BrokerID]*balance.Disk // of the open brokers, after the moves so far
+	partitions []balance.Partition              // only those that may move have the lost broker
+	crowded    []kafka.BrokerID
+	obstacle   string // the first one
 }
 
 func (l *layout) leave(p kafka.TopicPartition, why string) {
@@ -61,8 +62,8 @@ func (l *layout) addPartitions(s *Survey) {
 			size, intact := s.of(p.Leader).intact[key]
 			skipped := min(s.of(p.Leader).skipped[key], size)
 			for _, b := range p.Adding {
-				if _, active := l.free[b]; active {
-					l.free[b] -= max(size-skipped-s.of(b).intact[key], 0)
+				if disk := l.disks[b]; disk != nil {
+					disk.Used += max(size-skipped-s.of(b).intact[key], 0)
 				}
 			}
 			stays := true
@@ -86,26 +87,24 @@ func (l *layout) addPartitions(s *Survey) {
 
 // place returns those moves of a drain that fit, and keep the racks.
 func (l *layout) place(limit int) (moves []balance.Move) {
-	var open, closed []balance.Broker
+	c := &balance.Cluster{Partitions: l.partitions}
 	for b := range l.image.Brokers() {
-		free, active := l.free[b.ID]
-		x := (balance.Broker{ID: b.ID, Rack: l.racks.Racks[b.ID], Free: free})
-		if active && free > 0 {
-			open = append(open, x)
-		} else {
-			closed = append(closed, x)
+		x := balance.Broker{ID: b.ID, Rack: l.racks.Racks[b.ID], State: balance.Closed}
+		if l.room(b.ID) > 0 {
+			x.State, x.Disk = balance.Open, *l.disks[b.ID]
 		}
+		c.Brokers = append(c.Brokers, x)
 	}
 	// A drain also places a partition that fits nowhere, and then finds no space for the others.
 	for i, p := range l.partitions {
 		if at := slices.Index(p.Replicas, l.lost); at >= 0 {
-			if why := l.refusal(p, slices.Sorted(maps.Keys(l.free))...); why != "" {
+			if why := l.refusal(p, slices.Sorted(maps.Keys(l.disks))...); why != "" {
 				l.leave(p.ID, why)
 				l.partitions[i].Replicas = slices.Delete(p.Replicas, at, at+1)
 			}
 		}
 	}
-	planned, _ := balance.Drain(open, closed, l.partitions, []kafka.BrokerID{l.lost})
+	planned, _ := c.Drain(l.lost)
 	before := l.partitions // the moves have the same order
 	for _, m := range planned {
 		before = before[slices.IndexFunc(before, func(p balance.Partition) bool { return p.ID == m.Partition }):]
@@ -114,10 +113,21 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 		if why := l.refusal(p, to); why != "" {
 			l.leave(p.ID, why)
 		} else if len(moves) < limit {
-			moves, l.free[to] = append(moves, m), l.free[to]-p.Copied()
+			moves = append(moves, m)
+			l.disks[to].Used += p.Copied()
+			if l.disks[to].RoomBelowCeiling() < 0 && !slices.Contains(l.crowded, to) {
+				l.crowded = append(l.crowded, to)
+			}
 		}
 	}
 	return moves
+}
+
+func (l *layout) room(id kafka.BrokerID) int64 {
+	if disk := l.disks[id]; disk != nil {
+		return disk.Room()
+	}
+	return 0
 }
 
 // refusal says why none of these brokers can take the lost replica of a partition, or is empty.
@@ -125,7 +135,7 @@ func (l *layout) refusal(p balance.Partition, brokers ...kafka.BrokerID) string 
 	why, after := "every other broker has it already, or lacks free space. Add one", slices.Clone(p.Replicas)
 	for _, to := range brokers {
 		switch after[slices.Index(p.Replicas, l.lost)] = to; {
-		case slices.Contains(p.Replicas, to), l.free[to] <= 0, l.free[to] < p.Copied():
+		case slices.Contains(p.Replicas, to), l.room(to) <= 0, l.room(to) < p.Copied():
 		case len(l.racks.Covered(nil, after)) < l.racksOf(p.Replicas):
 			why = "it would be in fewer racks. Add a broker with free space to that rack"
 			if l.image.Broker(l.lost) == nil {

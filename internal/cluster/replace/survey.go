@@ -3,7 +3,6 @@ package replace
 import (
 	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -25,7 +24,8 @@ type Survey struct {
 type report struct {
 	err     error // if it is set, the rest is unknown
 	rolling bool
-	free    int64                          // bytes for new replicas; negative if it takes none
+	open    bool // it takes new replicas
+	disk    balance.Disk
 	intact  map[kafka.TopicPartition]int64 // the sizes of its logs without damage
 	skipped map[kafka.TopicPartition]int64 // see balance.Partition
 }
@@ -47,20 +47,15 @@ func (s *Survey) of(id kafka.BrokerID) *report {
 	return cmp.Or(s.reports[id], &report{err: errNoAnswer})
 }
 
-// headroom is the part of a disk that stays free: a twentieth. That is more than the default
-// reserve.
-const headroom = 20
-
 func reportOf(resp *kmsg.DescribeLogDirsResponse, err error) *report {
 	var status safeguard.Status
 	if err = cmp.Or(err, kerr.ForCode(resp.ErrorCode)); err == nil && !extension.Safeguards.GetJSON(&resp.UnknownTags, &status) {
 		err = errors.New("it hasn't read the setting yet")
 	}
-	r := &report{err: err, rolling: status.Rolling, free: -1, intact: map[kafka.TopicPartition]int64{}, skipped: map[kafka.TopicPartition]int64{}}
-	var free []int64
+	r := &report{err: err, rolling: status.Rolling, intact: map[kafka.TopicPartition]int64{}, skipped: map[kafka.TopicPartition]int64{}}
 	for _, d := range resp.Dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned && extension.FullDir.Get(&d.UnknownTags) == nil {
-			free = append(free, d.UsableBytes-d.TotalBytes/headroom)
+			r.open = true
 		}
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
@@ -74,8 +69,7 @@ func reportOf(resp *kmsg.DescribeLogDirsResponse, err error) *report {
 			}
 		}
 	}
-	if free != nil {
-		r.free = slices.Min(free) // the broker may choose any of them
-	}
+	r.disk = balance.DiskOf(resp)
+	r.open = r.open && r.disk.Capacity > 0 // nobody is asked before these moves
 	return r
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -113,7 +114,9 @@ func ask[R kmsg.Response](t *Task, to kafka.BrokerID, req kmsg.Request, then fun
 
 // DescribeLogDirs asks a broker about all its logs, once. then isn't called if the time is up.
 func (t *Task) DescribeLogDirs(of kafka.BrokerID, then func(*kmsg.DescribeLogDirsResponse, error)) {
-	ask(t, of, kmsg.NewPtrDescribeLogDirsRequest(), then)
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	extension.Disks.SetIf(&req.UnknownTags, true)
+	ask(t, of, req, then)
 }
 
 // permanent reports whether it is useless to repeat a request after this error.

@@ -76,6 +76,7 @@ type Dir struct {
 	sorted, added, removed []*Log
 	// futures contains the logs of replicas moving into this directory.
 	futures  map[kafka.TopicPartition]*Log
+	deleted  map[string]int64               // the sizes of the logs that await RemovePartition
 	metadata *Log                           // see OpenLog
 	listed   []logfile.PartitionDir         // see Partitions
 	refused  map[kafka.TopicPartition]error // errors of logs that couldn't be opened
@@ -772,7 +773,11 @@ func comparePartitions(a, b kafka.TopicPartition) int {
 // returning the new name for RemovePartition. unique becomes part of the name, as 32 hexadecimal
 // digits.
 func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
+	size := l.Size()
 	name, err = d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.DeleteDirSuffix), true)
+	if err == nil {
+		d.noteDeleted(name, size)
+	}
 	if err == nil && d.isLink(name) {
 		if err := d.markTarget(name); err != nil {
 			d.note("could not mark the log behind a symbolic link as deleted", "partition", l.partition, "error", err)
@@ -840,6 +845,7 @@ func (d *Dir) RemovePartition(name string) error {
 	if err := d.o.FS.RemoveAll(d.path + "/" + name); err != nil {
 		return d.fail(fmt.Errorf("remove deleted log: %w", err))
 	}
+	d.noteDeleted(name, 0)
 	return nil
 }
 

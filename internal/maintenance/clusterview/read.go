@@ -204,6 +204,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	extension.Durability.SetIf(&req.UnknownTags, true)
 	extension.Traffic.SetIf(&req.UnknownTags, true)
+	extension.Disks.SetIf(&req.UnknownTags, true)
 	resp, err := s.AskOnce(r.Link, req)
 	if err != nil {
 		return err
@@ -223,16 +224,7 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	extension.ConversionWaits.GetJSON(&dirs.UnknownTags, &r.converting)
 	r.Dirs = dirs.Dirs
 	r.indexLogs()
-	var open, free int64
-	for _, d := range r.Dirs {
-		if d.ErrorCode == 0 && !d.IsCordoned {
-			open++
-			if d.UsableBytes >= 0 {
-				free, b.Free = free+d.UsableBytes, &free
-			}
-		}
-	}
-	b.Cordoned = open == 0 && dirs.ErrorCode == 0
+	b.Disk, b.Cordoned = balance.DiskOf(dirs), len(balance.Volumes(dirs)) == 0 && dirs.ErrorCode == 0
 	return s.readDigest(r)
 }
 

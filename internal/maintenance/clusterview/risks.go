@@ -20,7 +20,7 @@ func (v *View) Risks() []Notice {
 	var all notices
 	all.suspect(v.topicsWhere(func(p safety.Partition) bool { return len(p.Target()) == 1 }),
 		"Topics with one replica",
-		"They are offline while their broker is down, and lost with its disk. Add replicas with kafka-reassign-partitions.sh.")
+		"They are offline while their broker is down, and lost with its disk. To add replicas: highwater balance --topic TOPIC --replication-factor 3")
 	all.suspect(v.topicsWhere(func(p safety.Partition) bool {
 		return len(p.Target()) > 1 && v.Configs[p.ID.Topic][uncleanKey] == "true"
 	}),
@@ -31,10 +31,10 @@ func (v *View) Risks() []Notice {
 		"While followers lag, a record is acknowledged with one copy, even with acks=all. Once highwater safe min-isr 2 agrees: "+alter+"min.insync.replicas=2")
 	all.suspect(v.topicsWhere(func(p safety.Partition) bool { return len(p.Target()) > 1 && p.MinISR >= len(p.Target()) }),
 		"Topics that need all of their replicas for min.insync.replicas",
-		"Writes with acks=all stop while one of their brokers is down. Add a replica with kafka-reassign-partitions.sh.")
+		"Writes with acks=all stop while one of their brokers is down. To add a replica: highwater balance --topic TOPIC --replication-factor N")
 	all.suspect(v.topicsInOneRack(),
 		"Topics with all replicas of a partition in one rack",
-		"They are offline while that rack is down. Move a replica to another rack with kafka-reassign-partitions.sh.")
+		"They are offline while that rack is down. highwater balance spreads them over the racks.")
 	if len(v.Voters) < 3 {
 		var ids []string
 		for _, voter := range v.Voters {

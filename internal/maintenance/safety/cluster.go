@@ -24,15 +24,18 @@ type Cluster struct {
 	Racks        kafka.RackRule
 	// HasTraffic is true if all live brokers have reported their partitions' traffic.
 	HasTraffic bool
+	// The operator may exclude brokers from plans, and limit the bytes a second that each copies.
+	Excluded []kafka.BrokerID
+	CopyRate int64
 }
 
 // Broker is a registered broker.
 type Broker struct {
 	ID       kafka.BrokerID
 	Rack     string
-	Live     bool   // neither fenced nor shutting down
-	Cordoned bool   // none of its log directories accepts new replicas
-	Free     *int64 // bytes for new replicas; nil if unknown
+	Live     bool // neither fenced nor shutting down
+	Cordoned bool // none of its log directories accepts new replicas
+	Disk     balance.Disk
 }
 
 // Voter is a controller with a vote.
@@ -104,20 +107,59 @@ func (c *Cluster) Votes(id kafka.BrokerID) bool {
 }
 
 // Layout returns the input for package balance. Ongoing moves count as completed.
-func (c *Cluster) Layout() (open []balance.Broker, partitions []balance.Partition) {
+func (c *Cluster) Layout() *balance.Cluster {
+	out := &balance.Cluster{Rate: c.CopyRate, Partitions: make([]balance.Partition, 0, len(c.Partitions))}
+	disks := c.disksAfterMoves()
 	for _, b := range c.Brokers {
-		if b.Live && !b.Cordoned {
-			free := int64(1 << 62)
-			if b.Free != nil {
-				free = *b.Free
-			}
-			open = append(open, balance.Broker{ID: b.ID, Rack: b.Rack, Free: free})
+		state := balance.Open
+		if !b.Live || b.Cordoned {
+			state = balance.Closed
+		} else if slices.Contains(c.Excluded, b.ID) {
+			state = balance.Excluded
+		}
+		out.Brokers = append(out.Brokers, balance.Broker{ID: b.ID, Rack: b.Rack, State: state, Disk: disks[b.ID]})
+	}
+	for i := range c.Partitions {
+		p := &c.Partitions[i]
+		planned := balance.Partition{ID: p.ID, Replicas: p.Replicas, Size: p.Size, Skipped: p.Skipped}
+		if p.Moving() {
+			planned.Replicas = p.Target()
+		}
+		if c.HasTraffic {
+			planned.In, planned.Out = p.In, p.Out
+		}
+		out.Partitions = append(out.Partitions, planned)
+	}
+	return out
+}
+
+// disksAfterMoves counts the moves that are under way. It is unknown how far they are, so they
+// count in full.
+func (c *Cluster) disksAfterMoves() map[kafka.BrokerID]balance.Disk {
+	disks := map[kafka.BrokerID]balance.Disk{}
+	for _, b := range c.Brokers {
+		disks[b.ID] = b.Disk
+	}
+	for i := range c.Partitions {
+		p := &c.Partitions[i]
+		for _, id := range without(p.Adding, p.ISR) {
+			d := disks[id]
+			d.Used += p.Size - p.Skipped
+			disks[id] = d
+		}
+		for _, id := range p.Removing {
+			d := disks[id]
+			d.Leaving += p.Size
+			disks[id] = d
 		}
 	}
-	for _, p := range c.Partitions {
-		partitions = append(partitions, balance.Partition{ID: p.ID, Replicas: p.Target(), Size: p.Size, Skipped: p.Skipped})
-	}
-	return open, partitions
+	return disks
+}
+
+// CopyStopsWrites reports whether a partition would refuse writes while a new replica catches up.
+// That happens if it has fewer replicas than min.insync.replicas.
+func (c *Cluster) CopyStopsWrites(p Partition) bool {
+	return c.service(p) == writable && len(c.InSync(p)) < min(p.MinISR, len(p.Replicas)+1)
 }
 
 // Moving reports whether a reassignment is in progress.

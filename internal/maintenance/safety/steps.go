@@ -55,14 +55,7 @@ func DrainPlan(c *Cluster, brokers ...kafka.BrokerID) (moves []Move, stuck []kaf
 			moves = append(moves, Move{Partition: p.ID, Replicas: target})
 		}
 	}
-	open, partitions := c.Layout()
-	var closed []balance.Broker
-	for _, b := range c.Brokers {
-		if !b.Live || b.Cordoned {
-			closed = append(closed, balance.Broker{ID: b.ID, Rack: b.Rack})
-		}
-	}
-	more, stuck := balance.Drain(open, closed, partitions, brokers)
+	more, stuck := c.Layout().Drain(brokers...)
 	return append(moves, more...), stuck
 }
 
@@ -78,7 +71,7 @@ func (t *trial) reassign(moves []Move) {
 	for i, p := range t.before.Partitions {
 		index[p.ID] = i
 	}
-	incoming := map[kafka.BrokerID]int64{}
+	incoming, gained := map[kafka.BrokerID]int64{}, map[kafka.BrokerID]int64{}
 	for _, m := range moves {
 		i, ok := index[m.Partition]
 		switch {
@@ -90,28 +83,34 @@ func (t *trial) reassign(moves []Move) {
 			p := t.before.Partitions[i]
 			t.noteLostRack(p, m)
 			for _, id := range without(m.Replicas, p.Replicas) {
-				incoming[id] += p.Size - p.Skipped
+				incoming[id], gained[id] = incoming[id]+p.Size-p.Skipped, gained[id]+p.Size
+			}
+			for _, id := range without(p.Target(), m.Replicas) {
+				gained[id] -= p.Size
 			}
 			p.Adding, p.Removing = without(m.Replicas, without(p.Replicas, p.Adding)), without(p.Replicas, m.Replicas)
 			p.Replicas = slices.Concat(m.Replicas, p.Removing)
 			t.after.Partitions[i], t.moved[i] = t.after.completed(p), true
 		}
 	}
-	// Running moves need space too. It is unknown how far they are, so they count in full.
-	for _, p := range t.before.Partitions {
-		for _, id := range without(p.Adding, p.ISR) {
-			if incoming[id] > 0 {
-				incoming[id] += p.Size - p.Skipped
-			}
+	disks := t.before.disksAfterMoves()
+	for _, b := range t.before.Brokers {
+		if b.Live && incoming[b.ID] > 0 {
+			t.checkDisk(b.ID, disks[b.ID], incoming[b.ID], gained[b.ID])
 		}
 	}
-	// Replicas that leave a broker are not subtracted, because they may be the last to move.
-	for _, b := range t.before.Brokers {
-		if b.Free != nil && incoming[b.ID] > *b.Free {
-			t.refuse(NoSpace, "broker %d would receive %d bytes, but has room for %d", b.ID, incoming[b.ID], *b.Free)
-		} else if b.Free == nil && b.Live && incoming[b.ID] > 0 {
-			t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d would receive %d bytes, and its free space is unknown", b.ID, incoming[b.ID]))
-		}
+}
+
+// checkDisk judges a broker that copies some bytes, and ends with so many more. The replicas that
+// leave it make no room at first, because they may be the last to move.
+func (t *trial) checkDisk(id kafka.BrokerID, d balance.Disk, copied, gained int64) {
+	switch {
+	case d.Capacity == 0:
+		t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d would receive %d bytes, and its free space is unknown", id, copied))
+	case copied > d.Room():
+		t.refuse(NoSpace, "broker %d would receive %d bytes, but has room for %d below its reserve and %d %%", id, copied, max(d.Room(), 0), balance.Brim)
+	case gained > max(d.RoomBelowCeiling(), 0):
+		t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d would be %d %% full, and above the usual limit of %d %% with its reserve", id, d.Percent(gained), balance.Ceiling))
 	}
 }
 

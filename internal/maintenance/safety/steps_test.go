@@ -2,9 +2,11 @@ package safety
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
 )
@@ -52,7 +54,11 @@ func TestSteps(t *testing.T) {
 	f(move(1, 3, 4), yes)
 	f(move(2, 3, 4), "when its move ends")
 	c.Partitions[0].MinISR, c.Partitions[0].NextMinISR = 2, 0
-	c.Brokers[3].Free = new(int64(99))
+	c.Brokers[3].Disk = balance.Disk{Capacity: 1000, Used: 750}
+	if v := Drain(c, 3); !v.Safe || !strings.Contains(fmt.Sprint(v.Unchecked), "broker 4 would be 85 % full") {
+		t.Errorf("above the ceiling: %+v", v)
+	}
+	c.Brokers[3].Disk.Used = 851
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
 	c.Partitions[0].Size, c.Partitions[0].Skipped = 1000, 900
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
@@ -62,9 +68,9 @@ func TestSteps(t *testing.T) {
 	// With one replica, min.insync.replicas=2 has no effect, until a move adds a second one.
 	c.Partitions[0].Replicas, c.Partitions[0].ISR = ids{1}, ids{1}
 	f(move(2), "until its new replicas have caught up")
-	c.Brokers[1].Free = new(int64(150))
+	c.Brokers[1].Disk = balance.Disk{Capacity: 1000, Used: 700, Reserve: 150}
 	c.Partitions = append(c.Partitions, Partition{ID: kafka.TopicPartition{Topic: "b"}, Leader: 1, Replicas: ids{1, 2}, ISR: ids{1}, Adding: ids{2}, MinISR: 1, Size: 80})
-	f(move(2), "broker 2 would receive 180 bytes")
+	f(move(2), "broker 2 would receive 100 bytes, but has room for 70")
 	c.Partitions[0].Leader, c.Partitions[0].ISR = kafka.NoBroker, nil
 	f(SetMinISR(c, 1), "a-0 would stay offline")
 	f(SetMinISR(c, 1, "b"), yes)

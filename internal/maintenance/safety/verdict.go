@@ -42,6 +42,7 @@ const (
 	NoWrites   Kind = "no-writes"  // a partition stops accepting writes with acks=all
 	Stuck      Kind = "stuck"      // a move would not end
 	NoSpace    Kind = "no-space"   // a broker's disks are too small
+	FewCopies  Kind = "few-copies" // a partition gets fewer replicas than min.insync.replicas
 	LastCopy   Kind = "last-copy"  // a move deletes records that remote storage has lost
 )
 

@@ -13,6 +13,7 @@ type LogDir struct {
 	Cordoned      bool
 	Total, Usable int64 // bytes, of the disk
 	Space         disk.Usage
+	Deleted       int64 // the bytes of deleted logs that are not removed yet
 	Logs          []LogInfo
 }
 
@@ -36,7 +37,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		if !e.Offline {
 			e.Cordoned = s.dirs.Cordoned(d)
 			e.Total, e.Usable, e.Err = d.Space().LastStat()
-			e.Space = d.Space().Usage()
+			e.Space, e.Deleted = d.Space().Usage(), d.DeletedBytes()
 			for _, l := range d.Logs() {
 				if want(l.Partition()) {
 					e.Logs = append(e.Logs, LogInfo{l.Partition(), l.Size(), max(l.HighWatermark()-l.EndOffset(), 0), false})

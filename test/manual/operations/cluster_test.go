@@ -297,5 +297,5 @@ var (
 	fails = manual.Status(1)
 	shows = manual.Shows
 	vary  = manual.Vary
-	sizes = vary(`[\d.]+ [kMG]?B\b`)
+	sizes = vary(`[\d.]+ [kMG]?B\b|\d+%`)
 )

@@ -46,6 +46,11 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page.Await("--dry-run", shows("Plan"))
 	page.Once("--throttle")
 	page.Await("--dry-run", shows("nothing to do"))
+
+	c.create("clicks", "1,2")
+	page = c.page("operations/maintenance/replication-factor")
+	page.Once("balance")
+	page.Await("--describe", shows(": 3"))
 }
 
 func TestOneToThree(t *testing.T) {
@@ -53,7 +58,7 @@ func TestOneToThree(t *testing.T) {
 	c.quorum = "controller.quorum.voters=1@b1.example.com:9093"
 	c.add(1, combined...)
 	c.create("orders", "1,1,1")
-	page := c.page("operations/maintenance/one-to-three")
+	page := c.page("operations/maintenance/one-to-three", sizes)
 	page.Await("upgrade")
 	c.quorum = "controller.quorum.bootstrap.servers=b1.example.com:9093"
 	c.configure(2, combined...)

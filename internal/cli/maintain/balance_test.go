@@ -1,0 +1,126 @@
+package maintain
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+// crowdedView has three brokers. The first two have all replicas of four partitions of each topic.
+// "fragile" needs more replicas in sync than it has.
+func crowdedView() *clusterView {
+	v := &clusterview.View{Index: map[kafka.TopicPartition]int{}}
+	v.Brokers, v.Voters = []safety.Broker{{ID: 1, Live: true}, {ID: 2, Live: true}, {ID: 3, Live: true}}, []safety.Voter{{ID: 9, Live: true}}
+	for _, topic := range []string{"fragile", "sound"} {
+		for i := range int32(4) {
+			ids := []kafka.BrokerID{kafka.BrokerID(1 + i%2), kafka.BrokerID(2 - i%2)}
+			p := safety.Partition{ID: kafka.TopicPartition{Topic: topic, Partition: i}, Leader: ids[0], Replicas: ids, ISR: ids, MinISR: 2}
+			if topic == "fragile" {
+				p.MinISR = 3
+			}
+			v.Index[p.ID], v.Partitions = len(v.Partitions), append(v.Partitions, p)
+		}
+	}
+	return &clusterView{v}
+}
+
+func TestBalancePlans(t *testing.T) {
+	f := func(args, want string) {
+		t.Helper()
+		_, got, _ := tooltest.Call(t, func(e *tool.Env) int {
+			b, err := newBalancer(newMaintenance(e))
+			if err != nil {
+				t.Fatal(err)
+			}
+			v := crowdedView()
+			moves, err := b.plan(v)
+			var copied, reasons []string
+			for _, m := range moves {
+				if slices.Contains(m.Replicas, 3) {
+					copied = append(copied, m.Partition.Topic)
+				}
+			}
+			for _, r := range b.judge(v, moves).Reasons {
+				reasons = append(reasons, string(r.Kind))
+			}
+			e.Printf("%v %v %v %v", slices.Compact(copied), slices.Compact(reasons), len(b.report.Skipped) > 0, err)
+			return 0
+		}, strings.Fields(args+" --yes")...)
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", args, got, want)
+		}
+	}
+	f("", "[sound] [] true <nil>")
+	f("--force", "[fragile sound] [no-writes] false")
+	f("--topic sound", "[sound] [] false")
+	f("--exclude-broker 3", "[] [] false")
+	f("--topic sound --replication-factor 3", "[sound] [] false")
+	f("--topic sound --replication-factor 1", "[] [few-copies] false")
+	f("--topic fragile --replication-factor 3", "[fragile] [no-writes] false")
+	f("--topic sound --replication-factor 3 --exclude-broker 3", "at most 2 replicas")
+	f("--topic sond", `"sond" does not exist`)
+}
+
+func TestMoveDirs(t *testing.T) {
+	t.Parallel()
+	node := clitest.Start(t, "log.dirs={DIR}/data,{DIR}/other")
+	node.Create("a")
+	dirs := []string{node.Dir, filepath.Join(filepath.Dir(node.Dir), "other")}
+	if _, err := os.Stat(filepath.Join(dirs[0], "a-0")); err != nil {
+		slices.Reverse(dirs)
+	}
+	node.Expect("Moved 1 replica", func(e *tool.Env) int {
+		return runMaintenance(e, func(m *maintenance) error {
+			b, err := newBalancer(m)
+			if err == nil {
+				err = b.connect()
+			}
+			if err != nil {
+				return err
+			}
+			v, err := b.view(false)
+			if err != nil {
+				return err
+			}
+			if planned, err := b.planDirs(v, nil); err != nil || v.Brokers[0].Disk.Capacity == 0 || planned != nil {
+				return fmt.Errorf("on one disk %+v, the plan is %v: %w", v.Brokers[0].Disk, planned, err)
+			}
+			return b.moveDirs(v, []dirMove{{Broker: 1, Topic: "a", From: dirs[0], To: dirs[1]}})
+		})
+	}, "--throttle", "50000000")
+	if _, err := os.Stat(filepath.Join(dirs[1], "a-0")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestForecastFollowsTheRecentRate(t *testing.T) {
+	var past forecast
+	now := workLeft{bytes: 7000, moves: 1}
+	f := func(seconds int, rate int64, want string) {
+		t.Helper()
+		var got string
+		for range seconds {
+			now.at, now.bytes = now.at+time.Second, now.bytes-rate
+			got = fmt.Sprintln(past.add(now))
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("at %v: got %s, want %s", now.at, got, want)
+		}
+	}
+	f(60, 100, "about 10s left false")
+	f(40, 10, "about 1m0s left false")
+	f(11, 0, "false")
+	f(1, 0, " true")
+	f(1, 10, "left false")
+}
