@@ -145,8 +145,12 @@ func (t *topicsTool) check() error {
 		}
 	}
 	if t.Has(t.alter) {
-		if t.Has(t.factor) {
-			t.Env.Hint = "--alter can't change the replication factor. For that, run: highwater balance --topic TOPIC --replication-factor N"
+		const noFactor = "--alter can't change the replication factor. For that, run: highwater balance --topic TOPIC --replication-factor N"
+		if t.Has(t.factor) && t.Env.Native {
+			t.Env.FailLine(noFactor)
+			return tool.Exit(1)
+		} else if t.Has(t.factor) {
+			t.Env.Hint = noFactor
 		}
 		if t.Has(t.config) {
 			return t.Usage(fmt.Sprintf("Option combination \"[%s, %s]\" can't be used with option \"%s\" (To alter topic configurations, the kafka-configs tool can be used.)", t.bootstrap, t.config, t.alter))

@@ -191,7 +191,7 @@ func (b *balancer) even(v *clusterView, c *balance.Cluster) []safety.Move {
 	}
 	for {
 		moves, harmed := planner(), map[string]bool{}
-		if b.Has(b.force) {
+		if b.Has(b.force) || len(moves) == 0 {
 			return moves
 		}
 		for _, r := range safety.Reassign(&v.Cluster, moves).Reasons {
@@ -215,17 +215,22 @@ func (b *balancer) even(v *clusterView, c *balance.Cluster) []safety.Move {
 	}
 }
 
-// judge also objects to a factor below min.insync.replicas. Writes would go on, with fewer copies
-// than the topic's owner has asked for.
+// judge also looks at what a lower factor does to min.insync.replicas. Writes would go on, with
+// fewer copies than before.
 func (b *balancer) judge(v *clusterView, moves []safety.Move) safety.Verdict {
 	verdict := safety.Reassign(&v.Cluster, moves)
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
-		if n := len(move.Replicas); n < len(p.Target()) && n < p.MinISR {
+		switch n := len(move.Replicas); {
+		case n >= len(p.Target()):
+		case p.ByDefault && kafka.DefaultMinISR.Of(n, 0, 0) < p.MinISR:
+			verdict.Unchecked = append(verdict.Unchecked, fmt.Sprintf("the default min.insync.replicas of %s falls to 1 with %s, so acks=all can then mean one copy", p.ID.Topic, tool.Many(n, "replica")))
+		case n < p.MinISR:
 			text := fmt.Sprintf("%s would have %s, and acknowledge records with fewer copies than min.insync.replicas=%d; lower that first", p.ID, tool.Many(n, "replica"), p.MinISR)
 			verdict.Safe, verdict.Reasons = false, append(verdict.Reasons, safety.Reason{Kind: safety.FewCopies, Partition: p.ID.String(), Text: text})
 		}
 	}
+	verdict.Unchecked = slices.Compact(verdict.Unchecked)
 	return verdict
 }
 

@@ -72,6 +72,20 @@ func TestBalancePlans(t *testing.T) {
 	f("--topic sond", `"sond" does not exist`)
 }
 
+func TestLowerFactorLowersTheDefaultMinISR(t *testing.T) {
+	v := crowdedView()
+	p := &v.Partitions[4]
+	p.Replicas, p.ISR = []kafka.BrokerID{1, 2, 3}, []kafka.BrokerID{1, 2, 3}
+	p.SetMinISR(kafka.DefaultMinISR, []kafka.MinISR{kafka.DefaultMinISR})
+	for _, n := range []int{1, 2} {
+		got := new(balancer).judge(v, []safety.Move{{Partition: p.ID, Replicas: p.Replicas[:n]}})
+		stops := slices.ContainsFunc(got.Risks, func(r safety.Risk) bool { return slices.Contains(r.NoWrites, p.ID.String()) })
+		if !got.Safe || stops || !strings.Contains(fmt.Sprint(got.Unchecked), "sound falls to 1") {
+			t.Errorf("factor %d: %+v", n, got)
+		}
+	}
+}
+
 func TestMoveDirs(t *testing.T) {
 	t.Parallel()
 	node := clitest.Start(t, "log.dirs={DIR}/data,{DIR}/other")

@@ -195,6 +195,8 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		note := clusterview.SizeText(p.Bytes)
 		if p.InProgress {
 			note += ", in progress"
+		} else if !p.copies && len(p.To) < len(p.From) {
+			note = "deletes " + tool.Many(len(p.From)-len(p.To), "replica")
 		} else if !p.copies {
 			note = "only the leader"
 		}

@@ -70,6 +70,8 @@ type Partition struct {
 	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
 	// ELR, each broker can have a default of its own.
 	NextMinISR int
+	// ByDefault is true if nobody has named min.insync.replicas, so that it follows the replicas.
+	ByDefault bool
 	// LastCopies are the replicas that have records which remote storage has lost. Other replicas
 	// may have dropped those, although they are in sync.
 	LastCopies []kafka.BrokerID
@@ -82,6 +84,7 @@ func (p *Partition) SetMinISR(leaders kafka.MinISR, all []kafka.MinISR) {
 		return max(int(m), m.Of(len(p.Replicas), len(p.Adding), len(p.Removing)))
 	}
 	p.NextMinISR = 0
+	p.ByDefault = leaders == kafka.DefaultMinISR && !slices.ContainsFunc(all, func(m kafka.MinISR) bool { return m > 0 })
 	for _, m := range all {
 		if m != 0 {
 			p.NextMinISR = max(p.NextMinISR, number(m))
@@ -225,6 +228,9 @@ func (c *Cluster) completed(p Partition) Partition {
 			p.MinISR = max(p.MinISR, p.NextMinISR)
 		}
 		p.Replicas, p.ISR, p.Adding, p.Removing = p.Target(), without(p.ISR, p.Removing), nil, nil
+		if p.ByDefault {
+			p.MinISR, p.NextMinISR = kafka.DefaultMinISR.Of(len(p.Replicas), 0, 0), 0
+		}
 	}
 	return p
 }

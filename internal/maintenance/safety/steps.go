@@ -161,7 +161,8 @@ func SetMinISR(c *Cluster, minISR int, topics ...string) Verdict {
 	}
 	for i, p := range c.Partitions {
 		if _, named := found[p.ID.Topic]; named || len(topics) == 0 {
-			t.after.Partitions[i].MinISR, t.after.Partitions[i].NextMinISR, found[p.ID.Topic] = minISR, 0, true
+			after := &t.after.Partitions[i]
+			after.MinISR, after.NextMinISR, after.ByDefault, found[p.ID.Topic] = minISR, 0, false, true
 			if p.Leader == kafka.NoBroker && len(p.ISR) == 0 {
 				t.refuseFor(p.ID, Offline, "would stay offline: it has no leader, and the change makes the controller forget who may lead it")
 			}
