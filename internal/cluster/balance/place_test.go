@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
-// Broker 1 leaves rack a. Broker 2 is in that rack too, and broker 4 shares b with the other replica.
+// Broker 1 leaves rack a, where 2 and 3 are too. Broker 4 is in the rack of the other replica.
 func TestDrainFillsDisksInOrder(t *testing.T) {
 	f := func(want kafka.BrokerID, used2, used3 int64, in int64) {
 		t.Helper()
