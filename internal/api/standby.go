@@ -78,11 +78,14 @@ func (b *Broker) answerSignpost(r *rpc.Request, c *standby.ClientRequest) *stand
 		LogCause: r.Conn.LogCause,
 		ID:       r.Conn.ID, Listener: c.Listener, Local: r.Conn.Local, Remote: remote, Principal: c.Principal, Token: c.UsedToken, Protocol: r.Conn.Protocol,
 	}}
-	handle(inner)
+	if p := handle(inner); p != nil {
+		// A wait for a new topic would hold up the signpost's other clients, who share this link.
+		p.Finish(inner, true)
+	}
 	if inner.Response.Fail != nil {
 		return refusal
 	}
-	return &standby.Answer{Response: inner.Response.Buf}
+	return &standby.Answer{Response: inner.Response.Joined()}
 }
 
 // Signposted makes routes send clients away while this broker doesn't serve. The coordinators'

@@ -1,10 +1,14 @@
 package api
 
 import (
+	"bytes"
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/standby"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -29,4 +33,34 @@ func TestWhoIsSentBackToBootstrap(t *testing.T) {
 	f("the admin client's listTopics", admin, metadata(13, all), false)
 	f("a bootstrap connection", admin, metadata(13, one), false)
 	f("franz-go", &rpc.Conn{Software: "kgo", NamesBroker: true}, metadata(13, one), false)
+}
+
+func TestSignpostGetsTheClientsAnswer(t *testing.T) {
+	w := newWorld(t)
+	w.apply(&schema.RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 200, EndPoints: []schema.RegisterBrokerRecordBrokerEndpoint{{Name: w.conn.Listener, Host: "h", Port: 1}}})
+	for n := 1; n <= 3; n++ {
+		w.topic(n, fmt.Sprint("topic-", n), structsPerPiece, 2)
+	}
+	waits := 0
+	w.Limits.AutoCreateTopicsEnable, w.AutoCreate = true, func(*rpc.Request, []string) {}
+	w.AwaitTopics = func([]string, func()) func() {
+		waits++
+		return func() { waits-- }
+	}
+	f := func(name string, h rpc.Handler, req kmsg.Request) {
+		t.Helper()
+		r, p := w.begin(h, req)
+		finish(r, p)
+		want := sent(t, &r.Response)
+		got := w.answerSignpost(w.request(req), &standby.ClientRequest{
+			Listener: w.conn.Listener, Principal: w.conn.Principal, RemoteAddress: w.conn.Remote.String(),
+			APIKey: req.Key(), APIVersion: req.GetVersion(), Body: schema.AppendMessage(nil, req),
+		}).Response
+		if !bytes.Equal(got, want) || waits != 0 {
+			t.Errorf("%s: got %d bytes, want %d; %d waits are left", name, len(got), len(want), waits)
+		}
+	}
+	f("an answer in pieces", w.Metadata, &kmsg.MetadataRequest{Version: 12})
+	f("a new topic", w.Metadata, &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("new")}}})
+	f("the first group", w.FindCoordinator, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"g"}})
 }

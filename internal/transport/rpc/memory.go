@@ -72,3 +72,16 @@ func (r *Response) InMemory() int {
 	}
 	return n
 }
+
+// Joined returns a body without ranges of files, in one slice.
+func (r *Response) Joined() []byte {
+	if len(r.Parts) == 0 {
+		return r.Buf
+	}
+	body, at := make([]byte, 0, r.Len()), 0
+	for _, p := range r.Parts {
+		body = append(append(body, r.Buf[at:p.At]...), p.Source.(*Piece).Bytes...)
+		at = p.At
+	}
+	return append(body, r.Buf[at:]...)
+}
