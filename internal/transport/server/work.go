@@ -94,6 +94,7 @@ func (c *conn) holdResponse(resp *rpc.Response) {
 func (c *conn) releaseShares() {
 	for use, s := range c.shares {
 		c.s.work[use].releaseTo(s.fromReserve, s.bytes)
+		c.holder.moved.Add(int64(s.bytes)) // a step, however few bytes its client has moved
 	}
 	c.shares = shares{}
 }

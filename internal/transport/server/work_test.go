@@ -81,6 +81,29 @@ func TestLongPollLosesItsShare(t *testing.T) {
 	w.awaitNoShares()
 }
 
+// An idle consumer moves almost no bytes, and may be in another long poll at each look.
+func TestShortPollsAreNotSlow(t *testing.T) {
+	polls := make(chan *rpc.Pending, 1)
+	w := secured{start(t, workConfig, map[int16]rpc.Handler{fetchKey: reserving(workBytes, func(*rpc.Request) *rpc.Pending {
+		p := &rpc.Pending{Finish: func(*rpc.Request, bool) {}}
+		polls <- p
+		return p
+	})}), "PLAINTEXT"}
+	consumer, b := w.connect(), w.work[rpc.Decoded]
+	var seen paces
+	for i := range 2 * slowLooks {
+		consumer.send(sized(fetchKey, 0))
+		poll := <-polls
+		wait.Equal(t, 1, func() int { return len(w.sightings(b)) })
+		slow := seen.look(w.sightings(b), 0)
+		poll.Complete()
+		consumer.expect(1, "")
+		if len(slow) > 0 {
+			t.Fatalf("the consumer is slow after %d complete polls", i)
+		}
+	}
+}
+
 func TestOtherBrokersTakeNoShares(t *testing.T) {
 	cfg := workConfig
 	cfg.lookEvery = time.Hour
