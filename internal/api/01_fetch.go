@@ -160,7 +160,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		c.respond(r)
 		return nil
 	}
-	if !broker && !r.Reserve(rpc.Decoded, (len(req.Topics)+c.session.Due())*perFetched) {
+	if !broker && !c.reader.Standby && !r.Reserve(rpc.Decoded, (len(req.Topics)+c.session.Due())*perFetched) {
 		c.put()
 		return nil
 	}

@@ -40,6 +40,16 @@ var ofTheCluster = []kmsg.Key{
 	kmsg.AlterPartition, kmsg.AssignReplicasToDirs, kmsg.Envelope,
 }
 
+// betweenBrokers lists the APIs with which brokers serve each other. They need no share up to
+// maxBetweenBrokers, because the requests that have the shares may be waiting for them.
+var betweenBrokers = []kmsg.Key{
+	kmsg.AddPartitionsToTxn, kmsg.WriteTxnMarkers, kmsg.OffsetForLeaderEpoch, kmsg.InitializeShareGroupState,
+	kmsg.ReadShareGroupState, kmsg.WriteShareGroupState, kmsg.DeleteShareGroupState, kmsg.ReadShareGroupStateSummary,
+}
+
+// maxBetweenBrokers is enough for 20,000 partitions of a transaction. The value is a guess.
+const maxBetweenBrokers = 4 << 20
+
 // reserveDecoded waits for the memory to decode and handle a body. If it returns false, the request
 // has failed.
 func reserveDecoded(r *rpc.Request, body []byte) bool {
@@ -54,7 +64,12 @@ func reserveDecoded(r *rpc.Request, body []byte) bool {
 	if r.Conn.Controller && slices.Contains(ofTheCluster, kmsg.Key(r.Key)) {
 		return fits(r, bytes)
 	}
-	return reserveWithin(r, bytes+size.Entries*perEntry+size.Numbers*perNumber)
+	bytes += size.Entries*perEntry + size.Numbers*perNumber
+	if bytes <= maxBetweenBrokers && slices.Contains(betweenBrokers, kmsg.Key(r.Key)) {
+		r.Needs[rpc.Decoded] = bytes // it still counts for its connection
+		return true
+	}
+	return reserveWithin(r, bytes)
 }
 
 func sizeOf(r *rpc.Request, body []byte) (_ schema.Size, ok bool) {

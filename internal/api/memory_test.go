@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -108,6 +109,30 @@ func TestRequestsReserveMemory(t *testing.T) {
 
 	w.conn.Controller, w.conn.MaxMemory = true, 4<<20
 	f("none", decodes, &kmsg.AlterPartitionRequest{Version: 2, Topics: make([]kmsg.AlterPartitionRequestTopic, 20_000)})
+}
+
+// A Produce can have a share while it waits for such a request.
+func TestBrokersDoNotWaitForClients(t *testing.T) {
+	w := newWorld(t)
+	decodes := func(r *rpc.Request) *rpc.Pending {
+		decode(r, kmsg.RequestForKey(r.Key))
+		return nil
+	}
+	f := func(want string, h rpc.Handler, req kmsg.Request) {
+		t.Helper()
+		if got := w.memoryOf(h, req); got != want {
+			t.Errorf("%T: %s, want %s", req, got, want)
+		}
+	}
+	for n, want := range map[int]string{5000: "none", 20_000: "decoded"} {
+		f(want, decodes, &kmsg.AddPartitionsToTxnRequest{Version: 4, Transactions: make([]kmsg.AddPartitionsToTxnRequestTransaction, n)})
+		f(want, decodes, &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: make([]kmsg.WriteTxnMarkersRequestMarker, n)})
+		f(want, decodes, &kmsg.OffsetForLeaderEpochRequest{Version: 4, Topics: make([]kmsg.OffsetForLeaderEpochRequestTopic, n)})
+		f(want, decodes, &kmsg.WriteShareGroupStateRequest{Topics: make([]kmsg.WriteShareGroupStateRequestTopic, n)})
+	}
+	ofStandby := wideFetch(extension.RepairReplicaID, "t", 1000)
+	ofStandby.SessionEpoch = 0
+	f("none", w.Fetch, ofStandby)
 }
 
 func TestOwnPartitionsFitIntoFollowersFetches(t *testing.T) {
