@@ -190,13 +190,18 @@ func (b *balancer) even(v *clusterView, c *balance.Cluster) []safety.Move {
 		planner = c.Leaders
 	}
 	for {
-		moves, harmed := planner(), map[string]bool{}
+		moves, noWrites, harmed := planner(), map[string]bool{}, map[kafka.TopicPartition]bool{}
 		if b.Has(b.force) || len(moves) == 0 {
 			return moves
 		}
 		for _, r := range safety.Reassign(&v.Cluster, moves).Reasons {
 			if r.Kind == safety.NoWrites {
-				harmed[r.Partition] = true
+				noWrites[r.Partition] = true
+			}
+		}
+		for _, move := range moves { // a reason can also be about a move that has begun
+			if noWrites[move.Partition.String()] {
+				harmed[move.Partition] = true
 			}
 		}
 		if len(harmed) == 0 {
@@ -205,7 +210,7 @@ func (b *balancer) even(v *clusterView, c *balance.Cluster) []safety.Move {
 		for i, p := range v.Partitions {
 			// All that are as fragile stay too, or the next plan would only choose others of them.
 			planned, fragile := &c.Partitions[i], v.CopyStopsWrites(p)
-			if harmed[p.ID.String()] {
+			if harmed[p.ID] {
 				planned.Fixed = planned.Uncopied || !fragile
 				b.report.Skipped = append(b.report.Skipped, p.ID.String())
 			}

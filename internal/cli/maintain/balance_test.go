@@ -138,3 +138,34 @@ func TestForecastFollowsTheRecentRate(t *testing.T) {
 	f(1, 0, " true")
 	f(1, 10, "left false")
 }
+
+// withBalancer returns what f prints.
+func withBalancer(t *testing.T, args string, f func(*balancer) error) string {
+	_, out, _ := tooltest.Call(t, func(e *tool.Env) int {
+		b, err := newBalancer(newMaintenance(e))
+		if err == nil {
+			err = f(b)
+		}
+		if err != nil {
+			t.Error(err)
+		}
+		return 0
+	}, strings.Fields(args)...)
+	return out
+}
+
+// No plan can skip a move that has begun.
+func TestBalanceEndsBesideHarmfulMove(t *testing.T) {
+	v := crowdedView()
+	v.Brokers = append(v.Brokers, safety.Broker{ID: 4, Live: true})
+	p := &v.Partitions[0] // its next leader needs three in sync, and broker 3 is behind
+	p.Replicas, p.Adding, p.Removing = []kafka.BrokerID{2, 3, 4, 1}, []kafka.BrokerID{4}, []kafka.BrokerID{1}
+	p.MinISR, p.NextMinISR = 2, 3
+	withBalancer(t, "--topic sound", func(b *balancer) error {
+		moves, err := b.plan(v)
+		if len(moves) == 0 || b.report.Skipped != nil || !b.judge(v, moves).Has(safety.NoWrites) {
+			t.Errorf("moves %v, skipped %v", moves, b.report.Skipped)
+		}
+		return err
+	})
+}
