@@ -169,3 +169,17 @@ func TestBalanceEndsBesideHarmfulMove(t *testing.T) {
 		return err
 	})
 }
+
+func TestPlanNamesDeletedReplicas(t *testing.T) {
+	got := withBalancer(t, "--topic sound --replication-factor 1", func(b *balancer) error {
+		v := crowdedView()
+		moves, err := b.plan(v)
+		if err != nil {
+			return err
+		}
+		return b.printPlan(v, moves)
+	})
+	if !strings.Contains(got, "sound-0: [1 2] -> [1] (deletes 1 replica)") {
+		t.Error(got)
+	}
+}
