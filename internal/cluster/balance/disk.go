@@ -1,7 +1,9 @@
 package balance
 
 import (
+	"cmp"
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -24,6 +26,9 @@ type Disk struct {
 	Reserve  int64 // with less free space, the broker refuses records
 	// Unsure is free space on some volumes that a broker may pass over for a fuller one.
 	Unsure int64
+	// Largest is the size of a replica that fits on each volume which the broker may choose for it.
+	// It is 0 if there is only one volume.
+	Largest int64
 }
 
 // Room returns how many bytes fit right now, below the brim and outside of the reserve.
@@ -33,6 +38,9 @@ func (d Disk) Room() int64 {
 	}
 	return min(d.part(Brim), d.Capacity-d.Reserve) - d.Used - d.Unsure
 }
+
+// Takes reports whether a replica is not too large for a single volume.
+func (d Disk) Takes(size int64) bool { return d.Largest == 0 || size <= d.Largest }
 
 // RoomBelowCeiling returns how many bytes fit in the long run.
 func (d Disk) RoomBelowCeiling() int64 { return d.roomBelow(Ceiling) - d.Unsure }
@@ -99,15 +107,35 @@ func Volumes(resp *kmsg.DescribeLogDirsResponse) (all []Volume) {
 // replicas, however full that is. So its volumes take only as much as if all were the fullest.
 func DiskOf(resp *kmsg.DescribeLogDirsResponse) (sum Disk) {
 	var fullest float64
-	for _, v := range Volumes(resp) {
+	volumes := Volumes(resp)
+	for _, v := range volumes {
 		if v.Capacity == 0 {
 			return Disk{}
 		}
 		fullest = max(fullest, float64(v.Used)/float64(v.Capacity))
 		sum = Disk{Capacity: sum.Capacity + v.Capacity, Used: sum.Used + v.Used, Leaving: sum.Leaving + v.Leaving, Reserve: sum.Reserve + v.Reserve}
 	}
-	if !extension.Disks.IsSet(&resp.UnknownTags) {
+	choices := volumes
+	if extension.Disks.IsSet(&resp.UnknownTags) {
+		choices = preferred(volumes)
+	} else {
 		sum.Unsure = max(int64(fullest*float64(sum.Capacity))-sum.Used, 0)
 	}
+	if len(volumes) > 1 {
+		sum.Largest = max(slices.MinFunc(choices, func(a, b Volume) int { return cmp.Compare(a.Room(), b.Room()) }).Room(), 1)
+	}
 	return sum
+}
+
+// preferred returns the volumes among which one of our brokers chooses. It passes over those that
+// are full, and then over those above the ceiling, as long as others remain.
+func preferred(volumes []Volume) []Volume {
+	hasRoom := func(v Volume) bool { return v.Room() > 0 }
+	belowCeiling := func(v Volume) bool { return v.Used <= v.part(Ceiling) }
+	for _, suits := range []func(Volume) bool{hasRoom, belowCeiling} {
+		if some := filter(volumes, suits); some != nil {
+			volumes = some
+		}
+	}
+	return volumes
 }

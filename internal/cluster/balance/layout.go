@@ -206,7 +206,7 @@ func (p *partition) inRack(b *broker) (n int) {
 // fitsNow reports whether a broker stays below the brim with one more replica, even if those that
 // leave it are the last to move.
 func (l *layout) fitsNow(p *partition, to *broker) bool {
-	return to.copied+p.copiedBy(to) <= to.brimRoom
+	return to.copied+p.copiedBy(to) <= to.brimRoom && to.Disk.Takes(p.copiedBy(to))
 }
 
 // fits reports whether it also ends below the ceiling, with what is written meanwhile.

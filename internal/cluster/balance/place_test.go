@@ -86,3 +86,21 @@ func TestDirs(t *testing.T) {
 	interrupted.Dirs[1].Topics = []kmsg.DescribeLogDirsResponseDirTopic{{Topic: "t", Partitions: []kmsg.DescribeLogDirsResponseDirTopicPartition{{IsFuture: true}}}}
 	f("5 moves, room for 12", interrupted)
 }
+
+func TestReplicaFitsOneVolume(t *testing.T) {
+	f := func(size, freeOfFirst int64, want kafka.BrokerID) {
+		t.Helper()
+		resp := twoDirs(map[string]DirFacts{"/a": {Device: 1}, "/b": {Device: 2}})
+		resp.Dirs[0].UsableBytes = freeOfFirst
+		c := Cluster{
+			Brokers:    []Broker{{ID: 0}, {ID: 1, Disk: DiskOf(resp)}, {ID: 2, Disk: Disk{Capacity: 200e9, Used: 170e9}}},
+			Partitions: []Partition{{Replicas: []kafka.BrokerID{0}, Size: size}},
+		}
+		if moves, _ := c.Drain(0); moves[0].Replicas[0] != want {
+			t.Errorf("%d bytes go to broker %d", size, moves[0].Replicas[0])
+		}
+	}
+	f(8e9, 10e9, 1)
+	f(12e9, 10e9, 2)
+	f(12e9, 3e9, 1) // the broker passes over a nearly full disk
+}

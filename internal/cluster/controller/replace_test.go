@@ -303,6 +303,16 @@ func TestLargePartitionBlocksNoOther(t *testing.T) {
 	k.after(70, moving, "large-0 stays")
 }
 
+// The broker may choose either directory, and a replica can't use both.
+func TestReplicaMustFitOneDisk(t *testing.T) {
+	k := newLosing(t)
+	k.answer = func(_ kafka.BrokerID, r *kmsg.DescribeLogDirsResponse) {
+		r.Dirs[0].UsableBytes = 550
+		r.Dirs = append(r.Dirs, kmsg.DescribeLogDirsResponseDir{Dir: "/other", TotalBytes: 2000, UsableBytes: 550})
+	}
+	k.after(70, unmoved, "lacks free space")
+}
+
 func TestManyUncleanElectionsShareOneNote(t *testing.T) {
 	k := newLosing(t)
 	k.create("u", -1, -1, slices.Repeat([][]int32{{1, 3}}, 1001)...)

@@ -21,7 +21,7 @@ func MayBeLast(image *metadata.Image, topic kafka.TopicID, id int32, p *metadata
 // Plan returns at most limit moves away from the lost broker. crowded has the brokers that they
 // fill above balance.Ceiling. obstacle says why some other replica must stay, or is empty.
 func (s *Survey) Plan(image *metadata.Image, lost kafka.BrokerID, limit int) (moves []balance.Move, crowded []kafka.BrokerID, obstacle string) {
-	l := layout{image: image, lost: lost, racks: kafka.RackRule{Racks: safeguard.Racks(image)}, disks: map[kafka.BrokerID]*balance.Disk{}}
+	l := layout{image: image, lost: lost, racks: kafka.RackRule{Racks: safeguard.Racks(image)}, disks: map[kafka.BrokerID]*balance.Disk{}, apart: map[kafka.BrokerID]int64{}}
 	for b := range image.Brokers() {
 		switch r := s.of(b.ID); {
 		case !b.Active():
@@ -31,6 +31,9 @@ func (s *Survey) Plan(image *metadata.Image, lost kafka.BrokerID, limit int) (mo
 			return nil, nil, "A roll is running."
 		case r.open:
 			l.disks[b.ID] = new(r.disk)
+			if r.disk.Largest > 0 { // all moves of one round may go to the same volume
+				l.apart[b.ID] = max(r.disk.Room()-r.disk.Largest, 0)
+			}
 		}
 	}
 	l.addPartitions(s)
@@ -44,6 +47,7 @@ type layout struct {
 	lost       kafka.BrokerID
 	racks      kafka.RackRule
 	disks      map[kafka.BrokerID]*balance.Disk // of the open brokers, after the moves so far
+	apart      map[kafka.BrokerID]int64         // their room outside of the tightest volume
 	partitions []balance.Partition              // only those that may move have the lost broker
 	crowded    []kafka.BrokerID
 	obstacle   string // the first one
@@ -125,7 +129,7 @@ func (l *layout) place(limit int) (moves []balance.Move) {
 
 func (l *layout) room(id kafka.BrokerID) int64 {
 	if disk := l.disks[id]; disk != nil {
-		return disk.Room()
+		return disk.Room() - l.apart[id]
 	}
 	return 0
 }

@@ -84,6 +84,9 @@ func (t *trial) reassign(moves []Move) {
 			t.noteLostRack(p, m)
 			for _, id := range without(m.Replicas, p.Replicas) {
 				incoming[id], gained[id] = incoming[id]+p.Size-p.Skipped, gained[id]+p.Size
+				if b, _ := t.before.Broker(id); !b.Disk.Takes(p.Size - p.Skipped) {
+					t.refuseFor(p.ID, NoSpace, "has %d bytes, but broker %d may put it on a disk with room for %d", p.Size-p.Skipped, id, b.Disk.Largest)
+				}
 			}
 			for _, id := range without(p.Target(), m.Replicas) {
 				gained[id] -= p.Size

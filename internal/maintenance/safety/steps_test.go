@@ -95,3 +95,19 @@ func TestUnreachableVoters(t *testing.T) {
 	f(Stop(c, 7), `"safe":true`)
 	f(Stop(c, 7, 8), "can't reach")
 }
+
+func TestReplicaMustFitOneDisk(t *testing.T) {
+	one := []kafka.BrokerID{1}
+	c := &Cluster{
+		Brokers:    []Broker{{ID: 1, Live: true}, {ID: 2, Live: true, Disk: balance.Disk{Capacity: 1000, Largest: 400}}},
+		Voters:     []Voter{{ID: 1, Live: true}},
+		Partitions: []Partition{{Leader: 1, Replicas: one, ISR: one, Size: 400}},
+	}
+	if v := Drain(c, 1); !v.Safe {
+		t.Error(v.Reasons)
+	}
+	c.Partitions[0].Size++
+	if v := Drain(c, 1); !v.Has(NoSpace) {
+		t.Error(v.Reasons)
+	}
+}
