@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -21,12 +22,13 @@ type FetchBudget struct {
 	overrun atomic.Bool
 
 	// fetchBytes is the current size of a fetch from one broker.
+	// If it is 0, Configure begins with fetch.max.bytes.
 	fetchBytes, leastBytes, mostBytes, partitionBytes int32
 }
 
 const (
 	leastFetch = 16 << 10
-	firstFetch = 256 << 10 // nothing is known about the records yet
+	firstFetch = 256 << 10 // of a Consumer, which knows nothing about the records yet
 )
 
 // Configure takes the limits of a fetch from a consumer's properties. It returns the options that
@@ -34,7 +36,7 @@ const (
 func (b *FetchBudget) Configure(conf *clientconf.Config) []kgo.Opt {
 	size := func(key string) int32 { return int32(min(max(conf.Int(key), 1), 1<<30)) }
 	b.leastBytes, b.mostBytes, b.partitionBytes = max(leastFetch, size("fetch.min.bytes")), size("fetch.max.bytes"), size("max.partition.fetch.bytes")
-	b.fetchBytes = b.within(firstFetch)
+	b.fetchBytes = b.within(int64(cmp.Or(b.fetchBytes, b.mostBytes)))
 	return []kgo.Opt{
 		kgo.WithDecompressor(b), kgo.RetryBackoffFn(b.Backoff(conf.RetryBackoff())),
 		kgo.FetchMaxBytes(b.fetchBytes), kgo.FetchMaxPartitionBytes(min(b.fetchBytes, b.partitionBytes)),
@@ -90,6 +92,7 @@ type pollBudget struct {
 
 func (b *pollBudget) configure(conf *clientconf.Config) []kgo.Opt {
 	b.Share, b.limited, b.sources = min(pollShare, int64(record.MaxHeld()/2)), !conf.Given("fetch.max.bytes"), map[int32]bool{}
+	b.fetchBytes = firstFetch
 	return append(b.Configure(conf), kgo.WithHooks(b))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/record"
@@ -66,4 +67,21 @@ func TestLargeRoundIsAlone(t *testing.T) {
 	}
 	f(1<<20, nil)
 	f(3<<20, client.ErrOverBudget)
+}
+
+// Fetches grow only until a round has half of its share. From a small start, a copy over a long
+// distance would keep a fraction of its speed.
+func TestFirstFetchHasFullSize(t *testing.T) {
+	conf, err := clientconf.New(clientconf.Consumer, map[string]string{"bootstrap.servers": "unused:1", "fetch.max.bytes": "30000000"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	consumer, err := kgo.NewClient(append(new(budget).Configure(conf), kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer consumer.Close()
+	if got := consumer.OptValue(kgo.FetchMaxBytes); got != int32(30_000_000) {
+		t.Errorf("the first fetch has %v bytes", got)
+	}
 }
