@@ -54,7 +54,8 @@ func (r *Row) Tag() uint32 { return r.tag }
 // Permission is an operation on the cluster.
 type Permission struct {
 	Operation kmsg.ACLOperation
-	// Quiet is for a call that is routinely denied. By default, its denials are not logged.
+	// Quiet is for a call that is routinely denied. By default, its denials are not logged. If
+	// the answer can report them, they have no error code.
 	Quiet bool
 	// Filtered lets anybody ask. The handler must leave out what the user may not describe.
 	Filtered bool
@@ -167,11 +168,14 @@ func (c *Call[Q, A]) Serve(req kmsg.Request, on Listener, handle func(Q, Reply[A
 	if c.selects != nil && !(c.decode(tags, &q) && c.selects(q)) {
 		return nil, false
 	}
-	err := c.authorize(c.Field.Get(tags), on)
+	resp := req.ResponseKind()
+	quiet, err := c.authorize(c.Field.Get(tags), on)
+	if err != nil && quiet && c.refusal != nil { // a code would count in the error metrics
+		return c.AddAnswer(resp, c.refusal(err)), true
+	}
 	if err == nil && !c.decode(tags, &q) {
 		err = errMalformed
 	}
-	resp := req.ResponseKind()
 	reply := func(a A, err error) kmsg.Response {
 		c.fill(resp, q, a, err)
 		return resp
@@ -182,18 +186,19 @@ func (c *Call[Q, A]) Serve(req kmsg.Request, on Listener, handle func(Q, Reply[A
 	return handle(q, reply), true
 }
 
-func (c *Call[Q, A]) authorize(query []byte, on Listener) error {
+func (c *Call[Q, A]) authorize(query []byte, on Listener) (quiet bool, _ error) {
+	needed := c.Broker
 	switch {
 	case on.Check == nil:
-		return nil
+		return false, nil
 	case on.Controller:
-		return on.Check(c.Controller)
+		needed = c.Controller
 	case c.needs != nil:
-		return on.Check(c.needs(query, on.Check))
-	case c.Broker.Filtered:
-		return nil
+		needed = c.needs(query, on.Check)
+	case needed.Filtered:
+		return false, nil
 	}
-	return on.Check(c.Broker)
+	return needed.Quiet, on.Check(needed)
 }
 
 func (c *Call[Q, A]) decode(tags *kmsg.Tags, q *Q) bool {

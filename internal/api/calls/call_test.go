@@ -67,6 +67,9 @@ func TestDenialsOfRelease060(t *testing.T) {
 		if _, err := callstest.Ask(c, answering(c, "{"+want+"}"), nil); !errors.Is(err, calls.ErrDenied) {
 			t.Errorf("%s without a code: %v", name, err)
 		}
+		if c.Describe().Broker.Quiet {
+			return
+		}
 		c.Describe().Field.Set(callstest.Tags(ours), []byte("{}"))
 		if _, err := callstest.Ask(c, func(kmsg.Request) (kmsg.Response, error) { return ours, nil }, nil); !errors.Is(err, calls.ErrDenied) {
 			t.Errorf("%s without a text: %v", name, err)
@@ -78,6 +81,19 @@ func TestDenialsOfRelease060(t *testing.T) {
 	f(calls.AcknowledgeLoss, denial(calls.AcknowledgeLoss), text)
 	f(calls.KeptTopics, denial(calls.KeptTopics), `"Denied":true`)
 	f(calls.Standby, denial(calls.Standby), `"Error":"User:a needs CLUSTER_ACTION on cluster c","Denied":true`)
+}
+
+// The console of a user with few permissions must not fill the brokers' error metrics.
+func TestRoutineDenialsHaveNoCode(t *testing.T) {
+	deny := calls.Listener{Check: func(p calls.Permission) error { return &calls.Denial{Operation: p.Operation} }}
+	resp, _ := calls.Standby.Serve(calls.Standby.Request(standby.Query{Kind: standby.AskStatus}), deny, nil)
+	if _, err := calls.Standby.Answer(resp, nil); !errors.Is(err, calls.ErrDenied) || resp.(*kmsg.DescribeClusterResponse).ErrorCode != 0 {
+		t.Errorf("Standby: %+v, %v", resp, err)
+	}
+	resp = denial(calls.KeptTopics)
+	if _, err := calls.KeptTopics.Answer(resp, nil); !errors.Is(err, calls.ErrDenied) || resp.(*kmsg.AlterReplicaLogDirsResponse).Topics != nil {
+		t.Errorf("KeptTopics: %+v, %v", resp, err)
+	}
 }
 
 // A promotion must not take a node that has answered for a lost one.
