@@ -66,8 +66,9 @@ func TestCommands(t *testing.T) {
 	b.Run("topics --describe --topic orders", 0, "Leader: 1\t")
 	b.Run("topics --describe --topic orders"+local, 0, "Leader: 11\t")
 	asLink := regexp.MustCompile(`standby.client.config=(.*)`).FindSubmatch(a.files("../server.properties"))[1]
-	for verb, needs := range map[string]string{"detach": "ALTER", "status": "DESCRIBE"} {
-		out, _ := peer.Tool(peer.Highwater, "standby", verb, "--yes", "--bootstrap-server", link, "--command-config", string(asLink)).CombinedOutput()
+	for verb, needs := range map[string]string{"detach --yes": "ALTER", "status": "DESCRIBE"} {
+		args := append(strings.Fields(verb), "--bootstrap-server", link, "--command-config", string(asLink))
+		out, _ := peer.Tool(peer.Highwater, "standby", args...).CombinedOutput()
 		if !strings.Contains(string(out), "User:link needs "+needs) {
 			t.Errorf("%s without permission: %s", verb, out)
 		}
