@@ -66,6 +66,7 @@ func TestFormats(t *testing.T) {
 		"ignored minimum":          pin.JSON[safeguard.IgnoredMinISR](),
 		"replacement's move":       pin.JSON[safeguard.Move](),
 		"backlog":                  pin.JSON[balance.Backlog](),
+		"directory facts":          pin.JSON[balance.DirFacts](),
 		"finding":                  pin.JSON[repair.Finding](),
 		"skip":                     pin.JSON[repair.Skip](),
 		"revive":                   pin.JSON[repair.Revive](),
