@@ -126,6 +126,25 @@ func TestJSONOfGroupsAndConfigs(t *testing.T) {
 		"logEndOffset": 2, "lag": 1, "memberId": "", "host": "", "clientId": ""}]}], "errors": ["absent…"]}`)
 }
 
+func TestJSONOfAPartlyDeniedUser(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	v.Create("a")
+	v.Create("b")
+	add := func(args string) { v.Expect("", lookup("acls").Run, strings.Fields("--add "+args)...) }
+	add("--group no --allow-principal User:ann")
+	add("--topic b --allow-principal User:ANONYMOUS --operation Describe")
+	f := func(command string, status int, want string) { t.Helper(); expectJSON(t, v, command, status, want) }
+	f("consumer-groups --reset-offsets --group no --group ok --topic a --to-latest --execute", 1,
+		`{"executed": true, "offsets": [{"group": "ok", "topic": "a", "partition": 0, "newOffset": 0}], "errors": ["group 'no'…"]}`)
+	f("topics --describe --exclude-internal", 1, `{"topics": ["*"], "errors": ["Topic b is left out…"]}`)
+	if status, _, _ := tooltest.Call(t, lookup("acls").Run, "--bootstrap-server", v.Addr, "--add", "--cluster", "--allow-principal", "User:ann"); status != 0 {
+		t.Fatal("could not lock the cluster")
+	}
+	f("configs --describe --entity-type users", 1, `{"errors": "*"}`)
+	f("doctor", 2, `{"errors": "*"}`)
+}
+
 func TestJSONOfMaintenance(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t)

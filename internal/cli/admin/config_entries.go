@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -77,49 +76,53 @@ func configNames(r resourceConfigs) []string {
 // describeConfigs returns the configurations of resources of one type. node is the id of the broker
 // to query, or -1 for any.
 func describeConfigs(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (map[string]resourceConfigs, error) {
-	all := make(map[string]resourceConfigs, len(names))
-	for some := range slices.Chunk(names, configsPerRequest) {
-		got, refused, err := describeEachConfig(a, kind, some, synonyms, node)
-		for _, name := range some {
-			err = cmp.Or(err, refused[name])
-		}
-		if err != nil {
-			return nil, err
-		}
-		maps.Copy(all, got)
+	all, refused, err := describeEachConfig(a, kind, names, synonyms, node)
+	for _, name := range names {
+		err = cmp.Or(err, refused[name])
 	}
-	return all, nil
+	return all, err
 }
 
-// describeEachConfig is like describeConfigs, but sends one request, and goes on after the error
-// of a resource.
-func describeEachConfig(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (_ map[string]resourceConfigs, refused map[string]error, _ error) {
+// describeEachConfig is like describeConfigs, but goes on after the error of a resource.
+func describeEachConfig(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (out map[string]resourceConfigs, refused map[string]error, _ error) {
+	out, refused = map[string]resourceConfigs{}, map[string]error{}
+	for some := range slices.Chunk(names, configsPerRequest) {
+		resp, err := askForConfigs(a, kind, some, synonyms, node)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, res := range resp.Resources {
+			if err := client.CodeError(res.ErrorCode, res.ErrorMessage); err != nil {
+				refused[res.ResourceName] = err
+			} else {
+				out[res.ResourceName] = configsIn(&res)
+			}
+		}
+	}
+	return out, refused, nil
+}
+
+func askForConfigs(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (*kmsg.DescribeConfigsResponse, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = synonyms
 	for _, n := range names {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: n})
 	}
 	r, err := a.Broker("describeConfigs", node, max(a.Timeout, time.Millisecond), req)
-	if err != nil {
-		return nil, nil, err
-	}
-	out, refused := map[string]resourceConfigs{}, map[string]error{}
-	for _, res := range r.(*kmsg.DescribeConfigsResponse).Resources {
-		if err := client.CodeError(res.ErrorCode, res.ErrorMessage); err != nil {
-			refused[res.ResourceName] = err
-			continue
+	resp, _ := r.(*kmsg.DescribeConfigsResponse)
+	return resp, err
+}
+
+func configsIn(res *kmsg.DescribeConfigsResponseResource) resourceConfigs {
+	m := make(resourceConfigs, len(res.Configs))
+	for _, c := range res.Configs {
+		e := configEntry{name: c.Name, value: c.Value, source: configSource(c.Source), sensitive: c.IsSensitive}
+		for _, s := range c.ConfigSynonyms {
+			e.synonyms = append(e.synonyms, configSynonym{s.Name, s.Value, configSource(s.Source)})
 		}
-		m := make(resourceConfigs, len(res.Configs))
-		for _, c := range res.Configs {
-			e := configEntry{name: c.Name, value: c.Value, source: configSource(c.Source), sensitive: c.IsSensitive}
-			for _, s := range c.ConfigSynonyms {
-				e.synonyms = append(e.synonyms, configSynonym{s.Name, s.Value, configSource(s.Source)})
-			}
-			m[c.Name] = e
-		}
-		out[res.ResourceName] = m
+		m[c.Name] = e
 	}
-	return out, refused, nil
+	return m
 }
 
 // configsPerRequest keeps an answer with all keys of topics at a few megabytes.

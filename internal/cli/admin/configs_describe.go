@@ -16,7 +16,14 @@ import (
 )
 
 func (t *configsTool) describeConfig() error {
-	t.Env.Result(&t.report, nil)
+	err := t.describeSelected()
+	if r := t.report; err == nil || len(r.Entities)+len(r.Quotas)+len(r.Credentials) > 0 {
+		t.Env.Result(r, nil)
+	}
+	return err
+}
+
+func (t *configsTool) describeSelected() error {
 	switch t.types[0] {
 	case entityUsers, entityClients:
 		if err := t.describeQuotas(); err != nil {

@@ -260,10 +260,18 @@ func (t *topicsTool) selectDescribed(described []topicDescription) (topics []top
 		names = append(names, d.name)
 		byName[d.name] = d
 	}
-	configs, err := describeConfigs(t.admin, kmsg.ConfigResourceTypeTopic, names, false, -1)
+	configs, refused, err := describeEachConfig(t.admin, kmsg.ConfigResourceTypeTopic, names, false, -1)
 	if err != nil {
 		return nil, err
 	}
+	for _, name := range names {
+		if err := refused[name]; err != nil && (!t.Env.Native || len(names) == 1) { // Kafka's tool ends here
+			return nil, err
+		} else if err != nil {
+			t.Env.FailLine("Topic %s is left out, because its configs are unknown: %v", name, err)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return refused[name] != nil })
 	moves := reassignments(t.admin, described)
 	under, unavailable := t.Has(t.underReplicated), t.Has(t.unavailable)
 	underMin, atMin := t.Has(t.underMinISR), t.Has(t.atMinISR)

@@ -105,17 +105,21 @@ func (g *consumerGroups) run() error {
 // report prints the error of an action on a kind of group.
 func (g *consumerGroups) report(kind string, err error) error {
 	var s tool.Exit
-	var bad *client.JavaError
-	var o *tool.OptionError
 	switch {
 	case err == nil, errors.As(err, &s):
 		return err
-	case errors.As(err, &bad) && bad.Class == "java.lang.IllegalArgumentException", errors.As(err, &o):
+	case isMistake(err):
 		return g.Usage(err.Error())
 	}
 	g.fail("Executing " + kind + " group command failed due to " + err.Error())
 	tool.PrintTrace(g.Env, err)
 	return nil
+}
+
+// isMistake reports whether an error is about the command line.
+func isMistake(err error) bool {
+	bad, isJava := errors.AsType[*client.JavaError](err)
+	return (isJava && bad.Class == "java.lang.IllegalArgumentException") || errors.As(err, new(*tool.OptionError))
 }
 
 // fail reports an error without ending the tool.

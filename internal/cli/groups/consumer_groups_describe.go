@@ -37,7 +37,7 @@ func (g *consumerGroups) describeGroups() error {
 			rows, err = g.offsetRows(d)
 		}
 		switch {
-		case err != nil && g.goesOn(id, err):
+		case err != nil && g.goesOn("Describing", id, err):
 		case err != nil:
 			return err
 		case g.Env.WantsJSON() && d.State != "Dead":
@@ -62,7 +62,7 @@ func (g *consumerGroups) descriptions() (map[string]client.Answer[*client.GroupD
 	g.groups = slices.Compact(slices.Sorted(slices.Values(ids)))
 	answers := g.admin.DescribeConsumerGroups(g.groups...)
 	for _, id := range g.groups {
-		if err := answers[id].Err; err != nil && !g.goesOn(id, err) {
+		if err := answers[id].Err; err != nil && !g.goesOn("Describing", id, err) {
 			return nil, client.ExecutionError(err)
 		}
 	}
@@ -71,10 +71,10 @@ func (g *consumerGroups) descriptions() (map[string]client.Answer[*client.GroupD
 }
 
 // goesOn reports the error of one group among several. Kafka's tool ends at the first instead.
-func (g *consumerGroups) goesOn(id string, err error) bool {
+func (g *consumerGroups) goesOn(action, id string, err error) bool {
 	several := g.Env.Native && (g.Has(g.allGroups) || len(g.All(g.group)) > 1)
 	if several {
-		g.fail("Describing group '" + id + "' failed due to " + client.JavaLine(err))
+		g.fail(action + " group '" + id + "' failed due to " + client.JavaLine(err))
 	}
 	return several
 }

@@ -150,19 +150,15 @@ func (g *consumerGroups) resetOffsets() (err error) {
 	g.expectReset()
 	var plans []resetPlan
 	for _, id := range g.groups {
-		d, err := answers[id].Value, answers[id].Err
-		if err != nil && client.JavaCode(err) != kerr.GroupIDNotFound.Code {
-			return client.RuntimeError(client.ExecutionError(err))
+		offsets, err := g.planReset(id, answers[id])
+		// Other errors are about the command line, and would come for each group.
+		if errors.As(err, new(*client.JavaError)) && !isMistake(err) && g.goesOn("Resetting", id, err) {
+			err = nil
 		}
-		plan := resetPlan{group: id}
-		if err == nil && d.State != "Empty" && d.State != "Dead" {
-			g.fail(fmt.Sprintf("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", id, d.State))
-		} else if plan.offsets, err = g.newOffsets(id); err != nil {
+		if err != nil {
 			return err
-		} else if len(plan.offsets) == 0 && g.Env.Native && g.CountGiven(g.allGroups, g.fromFile) == 0 {
-			g.fail("The group '" + id + "' has no offsets to reset. Check its name, or name topics with --topic.")
 		}
-		plans = append(plans, plan)
+		plans = append(plans, resetPlan{id, offsets})
 	}
 	if g.Has(g.execute) {
 		if err := g.commit(plans); err != nil {
@@ -171,6 +167,26 @@ func (g *consumerGroups) resetOffsets() (err error) {
 	}
 	g.Env.Result(reportReset(plans, g.Has(g.execute)), func() { g.printPlans(plans) })
 	return nil
+}
+
+// planReset returns no offsets after it has reported why.
+func (g *consumerGroups) planReset(id string, described client.Answer[*client.GroupDescription]) (map[kafka.TopicPartition]int64, error) {
+	d, err := described.Value, described.Err
+	if err != nil && client.JavaCode(err) != kerr.GroupIDNotFound.Code {
+		return nil, client.RuntimeError(client.ExecutionError(err))
+	}
+	if err == nil && d.State != "Empty" && d.State != "Dead" {
+		g.fail(fmt.Sprintf("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", id, d.State))
+		return nil, nil
+	}
+	offsets, err := g.newOffsets(id)
+	if err != nil {
+		return nil, err
+	}
+	if len(offsets) == 0 && g.Env.Native && g.CountGiven(g.allGroups, g.fromFile) == 0 {
+		g.fail("The group '" + id + "' has no offsets to reset. Check its name, or name topics with --topic.")
+	}
+	return offsets, nil
 }
 
 // expectReset expects the partitions that differ between the groups of a reset.

@@ -47,7 +47,7 @@ func (b *balancer) planDirs(v *clusterView, moves []safety.Move) (all []dirMove,
 		return exists && b.wants(key) && !moving[key] && !p.Moving()
 	}
 	for _, x := range v.Brokers {
-		if !x.Live || len(v.Reports[x.ID].Dirs) < 2 || slices.Contains(b.excluded, x.ID) {
+		if !x.Live || len(v.Reports[x.ID].Volumes) < 2 || slices.Contains(b.excluded, x.ID) {
 			continue
 		}
 		dirs, err := b.describeDirs(x.ID)
@@ -117,7 +117,7 @@ func (b *balancer) moveDirs(v *clusterView, moves []dirMove) error {
 
 func (b *balancer) moveDir(m dirMove, done string) error {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: m.To, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: m.Topic, Partitions: []int32{m.Partition}}}}}
+	addToDir(req, m.To, m.key())
 	resp, err := b.Admin.Broker("alterReplicaLogDirs", int32(m.Broker), b.Admin.Timeout, req)
 	if err != nil {
 		return err

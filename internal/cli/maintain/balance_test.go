@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
@@ -83,6 +84,28 @@ func TestLowerFactorLowersTheDefaultMinISR(t *testing.T) {
 		if !got.Safe || stops || !strings.Contains(fmt.Sprint(got.Unchecked), "sound falls to 1") {
 			t.Errorf("factor %d: %+v", n, got)
 		}
+	}
+}
+
+// Broker 3 has disks of 600 and 60 MB, and gets replicas of 20 MB, four at a time.
+func TestNewReplicasSpareASmallDisk(t *testing.T) {
+	v, m := crowdedView(), &mover{chosenDirs: map[newReplica]string{}}
+	v.Reports = map[kafka.BrokerID]*clusterview.Report{3: {Volumes: []balance.Volume{
+		{Disk: balance.Disk{Capacity: 60e6}, Dirs: []string{"/small"}}, {Disk: balance.Disk{Capacity: 600e6}, Dirs: []string{"/large"}},
+	}}}
+	var moves []safety.Move
+	for i, p := range v.Partitions {
+		v.Partitions[i].Size, moves = 20e6, append(moves, safety.Move{Partition: p.ID, Replicas: []kafka.BrokerID{1, 3}})
+	}
+	v.Reports[3].Volumes[1].Used = 100e6
+	var got []string
+	for some := range slices.Chunk(moves, 4) {
+		for _, d := range m.dirRequests(v, some)[3].Dirs {
+			got = append(got, fmt.Sprint(d.Dir, d.Topics[0].Partitions))
+		}
+	}
+	if want := "[/large[0 1 2 3] /small[0] /large[1 2 3]]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
 	}
 }
 

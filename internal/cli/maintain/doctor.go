@@ -109,6 +109,9 @@ func doctorCommand(m *maintenance) error {
 	var c checkup
 	err = m.examine(&c, interval)
 	c.Healthy = err == nil && !hasFinding(c.Items)
+	if err != nil && len(c.Items) == 0 {
+		return err
+	}
 	m.Env.Result(c, func() { m.printCheckup(&c) })
 	if err == nil && !c.Healthy {
 		return tool.Exit(1)

@@ -27,13 +27,14 @@ import (
 // mover carries out the plans of drain and balance.
 type mover struct {
 	*maintenance
-	rate      int64           // bytes per second; 0 means no throttle
-	parallel  int             // the number of partitions that are copied at the same time
-	throttled map[string]bool // topics
-	resizes   bool            // the moves may change the number of replicas
-	drains    bool            // it takes over the controller's moves away from a lost broker
-	excluded  []kafka.BrokerID
-	report    *movesReport
+	rate       int64           // bytes per second; 0 means no throttle
+	parallel   int             // the number of partitions that are copied at the same time
+	throttled  map[string]bool // topics
+	resizes    bool            // the moves may change the number of replicas
+	drains     bool            // it takes over the controller's moves away from a lost broker
+	excluded   []kafka.BrokerID
+	chosenDirs map[newReplica]string
+	report     *movesReport
 }
 
 // movesReport is the JSON of drain and balance, which is a public interface.
@@ -107,7 +108,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	}
 	report := &movesReport{Change: &m.change}
 	m.Env.Result(report, nil)
-	return &mover{maintenance: m, rate: rate, parallel: n, throttled: map[string]bool{}, excluded: excluded, report: report}, nil
+	return &mover{maintenance: m, rate: rate, parallel: n, throttled: map[string]bool{}, excluded: excluded, chosenDirs: map[newReplica]string{}, report: report}, nil
 }
 
 // narrow adds the operator's limits to a view that a plan will use.
@@ -303,6 +304,9 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		if err := m.permit(continueStep, safety.Reassign(&v.Cluster, moves)); err != nil {
 			return err
 		}
+	}
+	if err := m.chooseDirs(v, moves); err != nil {
+		return err
 	}
 	target, current := map[kafka.TopicPartition][]int32{}, map[kafka.TopicPartition][]int32{}
 	for _, move := range moves {

@@ -107,7 +107,9 @@ func (l *layout) relieveDisks() bool {
 	fuller := func(a, b *broker) int { return cmp.Compare(room(b, Ceiling), room(a, Ceiling)) }
 	return l.level(fuller, func(from, to *broker) bool {
 		excess := -room(from, l.tolerance.full)
-		return excess > 0 && moveCheapest(from, to,
+		// If other files fill the disk, the last replicas make no difference.
+		worthwhile := float64(from.bytes.amount) >= float64(from.Disk.Capacity)/slackOfDisk*l.tolerance.doubt
+		return excess > 0 && worthwhile && moveCheapest(from, to,
 			func(r *replica) bool { return l.surelyCounts(&l.bytes, r.size) && l.mayMove(r, from, to) },
 			func(r *replica) [3]int64 { return [3]int64{distance(r.size, excess)} })
 	})

@@ -79,7 +79,7 @@ func TestEvenDoesNoHarm(t *testing.T) {
 			}
 		}
 		for i, b := range d.open {
-			if copied[i] > 0 && (b.Disk.RoomBelowCeiling() < 0 || copied[i] > c.open[i].Disk.Room()) {
+			if copied[i] > 0 && (b.Disk.RoomBelowCeiling() < 0 || c.open[i].Disk.RoomBelowCeiling() < 0 || copied[i] > c.open[i].Disk.Room()) {
 				t.Fatalf("broker %d copies %d bytes, from %+v to %+v", i, copied[i], c.open[i].Disk, b.Disk)
 			}
 		}
@@ -154,6 +154,13 @@ func TestFullDiskIsRelieved(t *testing.T) {
 	c.open[0].Disk.Used += bytes[0] * 27 / 10 // other files make it 92 %
 	if d, _ := c.after(t, c.input().Even()); d.open[0].Disk.Percent(0) > Ceiling {
 		t.Errorf("the disk stays at %d %%", d.open[0].Disk.Percent(0))
+	}
+	for i := range c.open { // other files fill it, and the logs are next to nothing
+		c.open[i].Disk = Disk{Capacity: 1000 * bytes[0]}
+	}
+	c.open[0].Disk.Used = 900 * bytes[0]
+	if d, _ := c.after(t, c.input().Even()); d.open[0].Disk.Used < c.open[0].Disk.Used-bytes[0]/2 {
+		t.Error("the broker gives up its replicas for nothing")
 	}
 }
 

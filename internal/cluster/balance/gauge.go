@@ -25,7 +25,7 @@ const (
 	// A broker may be so far above any limit, because less isn't worth a change. For a small disk
 	// it is one part in slackOfDisk instead.
 	slackBytes, slackTraffic = 64 << 20, 64 << 10
-	slackOfDisk              = 20
+	slackOfDisk              = 100
 	// A partition with less than one part in slight of the average doesn't count. Otherwise a
 	// broker with one huge partition would give up hundreds of others for nothing.
 	slight = 16

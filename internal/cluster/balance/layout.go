@@ -214,7 +214,12 @@ func (l *layout) fits(p *partition, to *broker) bool {
 	return p.Size+int64(float64(p.In)*l.seconds) <= l.room(to) && l.fitsNow(p, to)
 }
 
+// room is negative for a disk that is above the ceiling now, even if the plan relieves it. New
+// replicas may arrive before the others have left.
 func (l *layout) room(b *broker) int64 {
+	if b.ceilingRoom < 0 {
+		return b.ceilingRoom
+	}
 	return b.ceilingRoom - b.gained - int64(float64(b.inflow)*l.seconds+float64(b.Disk.Capacity)*l.tolerance.spare)
 }
 

@@ -224,7 +224,8 @@ func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	extension.ConversionWaits.GetJSON(&dirs.UnknownTags, &r.converting)
 	r.Dirs = dirs.Dirs
 	r.indexLogs()
-	b.Disk, b.Cordoned = balance.DiskOf(dirs), len(balance.Volumes(dirs)) == 0 && dirs.ErrorCode == 0
+	r.Volumes = balance.Volumes(dirs)
+	b.Disk, b.Cordoned = balance.DiskOf(dirs), len(r.Volumes) == 0 && dirs.ErrorCode == 0
 	return s.readDigest(r)
 }
 

@@ -1,6 +1,7 @@
 package clusterview
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -126,7 +127,9 @@ func (s Reader) eachConfig(v *View, r reading, keys []string, each func(topic st
 		}
 		resp, err := s.AskOnce(v.Reports[r.brokers[0]].Link, req)
 		if err != nil {
-			return s.without(v, fmt.Errorf("ask broker %d for the configs of topics: %w", r.brokers[0], err))
+			// A broker that is short of memory is late with large answers. doctor must still speak.
+			v.Incomplete = cmp.Or(v.Incomplete, fmt.Errorf("ask broker %d for the configs of topics: %w", r.brokers[0], err))
+			return nil
 		}
 		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 			if err := client.CodeError(t.ErrorCode, t.ErrorMessage); err != nil {

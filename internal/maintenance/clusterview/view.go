@@ -55,6 +55,7 @@ type Report struct {
 	Answered bool // false if the broker is fenced or silent
 	// Dirs may lack the logs about which the broker has nothing to say but their size.
 	Dirs     []kmsg.DescribeLogDirsResponseDir
+	Volumes  []balance.Volume
 	DirBytes map[string]int64 // of all logs in a directory
 	Sizes    map[kafka.TopicPartition]int64
 

@@ -71,6 +71,7 @@ func (t *trial) reassign(moves []Move) {
 	for i, p := range t.before.Partitions {
 		index[p.ID] = i
 	}
+	sent := map[kafka.BrokerID]int64{} // bytes a second of new records, by leader
 	incoming, gained := map[kafka.BrokerID]int64{}, map[kafka.BrokerID]int64{}
 	for _, m := range moves {
 		i, ok := index[m.Partition]
@@ -83,6 +84,7 @@ func (t *trial) reassign(moves []Move) {
 			p := t.before.Partitions[i]
 			t.noteLostRack(p, m)
 			for _, id := range without(m.Replicas, p.Replicas) {
+				sent[p.Leader] += p.In
 				incoming[id], gained[id] = incoming[id]+p.Size-p.Skipped, gained[id]+p.Size
 				if b, _ := t.before.Broker(id); !b.Disk.Takes(p.Size - p.Skipped) {
 					t.refuseFor(p.ID, NoSpace, "has %d bytes, but broker %d may put it on a disk with room for %d", p.Size-p.Skipped, id, b.Disk.Largest)
@@ -100,6 +102,10 @@ func (t *trial) reassign(moves []Move) {
 	for _, b := range t.before.Brokers {
 		if b.Live && incoming[b.ID] > 0 {
 			t.checkDisk(b.ID, disks[b.ID], incoming[b.ID], gained[b.ID])
+		}
+		// No reason for a no: the traffic may have ended, and not all partitions move at once.
+		if rate := t.before.CopyRate; rate > 0 && sent[b.ID] >= rate {
+			t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d must also send the new replicas %d bytes a second of new records, so with a throttle of %d they may never catch up", b.ID, sent[b.ID], rate))
 		}
 	}
 }

@@ -58,7 +58,11 @@ func TestSteps(t *testing.T) {
 	if v := Drain(c, 3); !v.Safe || !strings.Contains(fmt.Sprint(v.Unchecked), "broker 4 would be 85 % full") {
 		t.Errorf("above the ceiling: %+v", v)
 	}
-	c.Brokers[3].Disk.Used = 851
+	c.Partitions[0].In, c.CopyRate = 500, 400
+	if v := Drain(c, 3); !v.Safe || !strings.Contains(fmt.Sprint(v.Unchecked), "500 bytes a second of new records, so with a throttle of 400") {
+		t.Errorf("with a low throttle: %+v", v)
+	}
+	c.Partitions[0].In, c.CopyRate, c.Brokers[3].Disk.Used = 0, 0, 851
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
 	c.Partitions[0].Size, c.Partitions[0].Skipped = 1000, 900
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")

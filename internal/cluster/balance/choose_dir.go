@@ -1,0 +1,19 @@
+package balance
+
+import (
+	"cmp"
+	"slices"
+)
+
+// ChooseVolume returns the volume that is the least full with a new replica, and counts it there.
+// A broker can't choose that well: it doesn't know how large the replica will be.
+func ChooseVolume(volumes []Volume, size int64) *Volume {
+	fill := func(v *Volume) float64 { return float64(v.Used+v.Reserve+size) / float64(max(v.Capacity, 1)) }
+	all := make([]*Volume, len(volumes))
+	for i := range volumes {
+		all[i] = &volumes[i]
+	}
+	best := slices.MinFunc(all, func(a, b *Volume) int { return cmp.Compare(fill(a), fill(b)) })
+	best.Used += size
+	return best
+}
