@@ -63,13 +63,6 @@ func (q quorum) best() *answer {
 	return &q[i]
 }
 
-func (q quorum) lines() (lines []string) {
-	for _, a := range q {
-		lines = append(lines, a.String())
-	}
-	return lines
-}
-
 // quorumAddresses returns the controllers that the file names.
 func (c *command) quorumAddresses() (all []peer.Endpoint) {
 	for _, v := range c.file.Voters {
