@@ -239,7 +239,8 @@ func (p *Pending) Complete() {
 	}
 }
 
-// Expire ends the wait because the deadline has passed. Only the server's timer calls it.
+// Expire ends the wait because the deadline has passed. Only the server calls it. It does so early
+// for a Fetch or ShareFetch if others wait for the memory of its connection.
 func (p *Pending) Expire() {
 	if p.state.CompareAndSwap(waiting, expired) {
 		p.fire()

@@ -469,6 +469,9 @@ func (c *conn) awaitUnblocking() {
 	c.budget.forget(c) // it could not use its turn
 	c.narrow()
 	if c.blockedByClient() {
+		if c.shares.any() {
+			c.holder.poll.Store(c.longPoll())
+		}
 		c.awaitClient()
 	}
 	c.park()

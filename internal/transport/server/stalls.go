@@ -52,6 +52,8 @@ type holder struct {
 	// work has its shares for each rpc.Use, while it waits for its client.
 	work    [rpc.Uses]atomic.Int64
 	hasWork bool // only for the connection's goroutine
+	// poll is the long poll behind which those shares wait, or nil.
+	poll atomic.Pointer[rpc.Pending]
 }
 
 // begin must precede a wait for the client, and end must follow it.
@@ -68,6 +70,7 @@ func (h *holder) end() {
 	}
 	if h.hasWork {
 		h.setWork(&shares{})
+		h.poll.Store(nil)
 	}
 }
 
@@ -110,6 +113,27 @@ func (c *conn) blockedByClient() bool {
 		}
 	}
 	return !c.mutedUntil.IsZero()
+}
+
+// longPoll returns the wait that blocks the connection, if it may end at any time.
+func (c *conn) longPoll() *rpc.Pending {
+	s := cmp.Or(c.holding, c.head)
+	if s == nil || s.pending == nil || s.pending.Deadline.IsZero() || (s.req.Key != fetchKey && s.req.Key != shareFetchKey) {
+		return nil
+	}
+	return s.pending
+}
+
+// withoutPolls removes the connections that are in a long poll with a share. If the budget is
+// short, it ends their polls.
+func withoutPolls(all []sighting, short bool) []sighting {
+	return slices.DeleteFunc(all, func(s sighting) bool {
+		poll := s.c.holder.poll.Load()
+		if poll != nil && short {
+			poll.Expire()
+		}
+		return poll != nil
+	})
 }
 
 // sighting is a connection that held memory and waited for its client during a look.
@@ -188,7 +212,7 @@ func (s *Server) watch(b *budget, user string) {
 		if !watched {
 			return
 		}
-		excess := seen.look(s.sightings(b), b.slowShare())
+		excess := seen.look(withoutPolls(s.sightings(b), short), b.slowShare())
 		if !short {
 			continue
 		}

@@ -8,7 +8,8 @@ package server
 //  2. The finished response replaces the shares with one of its own size, until it is sent.
 //  3. A share counts as at most half of its budget. Such a request works alone among the large
 //     ones, and the small ones go on beside it.
-//  4. stalls.go closes the connections whose clients keep shares from others.
+//  4. stalls.go closes the connections whose clients keep shares from others. A long poll is
+//     answered early instead.
 //  5. Other brokers take no shares.
 
 import (

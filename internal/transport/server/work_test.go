@@ -67,7 +67,34 @@ func TestStalledAnswerIsClosed(t *testing.T) {
 	w.awaitNoShares()
 }
 
-func TestLongPollLosesItsShare(t *testing.T) {
+func TestLongPollIsAnsweredEarly(t *testing.T) {
+	cfg := workConfig
+	cfg.lookEvery = time.Millisecond
+	f := func(key int16, resumes bool) {
+		t.Helper()
+		poll := func(r *rpc.Request) *rpc.Pending {
+			r.Reserve(rpc.Decoded, workBytes)
+			p := &rpc.Pending{Deadline: r.Now.Add(time.Hour), Finish: func(*rpc.Request, bool) {}}
+			if resumes {
+				p.Resume = func(*rpc.Request, bool) *rpc.Pending { return nil }
+			}
+			return p
+		}
+		w := secured{start(t, cfg, map[int16]rpc.Handler{key: poll, 30: reserving(workBytes, silently)}), "PLAINTEXT"}
+		polling, second := w.connect(), w.connect()
+		polling.send(sized(key, 0))
+		wait.Equal(t, workBytes/2, w.work[rpc.Decoded].left)
+		second.send(sized(30, 0))
+		second.expect(1, "")
+		polling.expect(1, "")
+		w.awaitNoShares()
+	}
+	f(fetchKey, false)
+	f(fetchKey, true)
+	f(shareFetchKey, true)
+}
+
+func TestWaitWithoutDeadlineLosesItsShare(t *testing.T) {
 	cfg := workConfig
 	cfg.lookEvery = time.Millisecond
 	poll := func(*rpc.Request) *rpc.Pending { return &rpc.Pending{Finish: func(*rpc.Request, bool) {}} }
