@@ -57,7 +57,8 @@ func (r *reserver) Reserve(use rpc.Use, bytes int) (time.Time, error) {
 // capped applies rule 3.
 func (b *budget) capped(bytes int) int { return max(min(bytes, int(b.half)), 1) }
 
-// awaitShare waits for n bytes of another budget than that of the window.
+// awaitShare waits for n bytes of another budget than that of the window. The connection keeps its
+// window meanwhile. That can't deadlock, because no connection reads while it has a share.
 func (c *conn) awaitShare(b *budget, n int) (share, error) {
 	c.budget.forget(c) // a connection has only one claim
 	windowFromReserve := c.fromReserve
@@ -69,9 +70,7 @@ func (c *conn) awaitShare(b *budget, n int) (share, error) {
 			return share{}, *dead
 		}
 		c.endTurn()
-		c.holder.begin(c.budget, c.budgeted) // the wait must not keep the memory of producers
 		c.park()
-		c.holder.end()
 	}
 	if waited {
 		c.wake() // park may have used up a wake-up that had another reason

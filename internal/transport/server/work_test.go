@@ -131,6 +131,25 @@ func TestShortPollsAreNotSlow(t *testing.T) {
 	}
 }
 
+// A request keeps its frame while it waits for a share, but its client has done all it can.
+func TestWaitForAShareIsNoStall(t *testing.T) {
+	cfg := workConfig
+	cfg.QueuedBytes, cfg.lookEvery = 8<<20, time.Hour
+	w := secured{start(t, cfg, workHandlers), "PLAINTEXT"}
+	stalled, large := w.stallInAnswer(), w.connect()
+	large.send(sized(waitKey, 200_000))
+	wait.Equal(t, 1, func() int { n, _ := w.WorkWaits(rpc.Answer); return n })
+	wait.Equal(t, 1, func() int { return w.count(parked) })
+	for _, b := range []*budget{w.budget, w.work[rpc.Decoded]} {
+		if all := w.sightings(b); len(all) > 0 {
+			t.Errorf("it counts as a wait for the client, with %d bytes", all[0].bytes)
+		}
+	}
+	stalled.answer()
+	large.expect(1, "")
+	w.awaitNoShares()
+}
+
 func TestOtherBrokersTakeNoShares(t *testing.T) {
 	cfg := workConfig
 	cfg.lookEvery = time.Hour
