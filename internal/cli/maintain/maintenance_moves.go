@@ -118,6 +118,7 @@ func (m *mover) narrow(v *clusterView) error {
 			return fmt.Errorf("--exclude-broker: node %d is not a broker of this cluster", id)
 		}
 	}
+	v.Cluster = *v.ChoosingDirs()
 	v.Excluded, v.CopyRate = m.excluded, m.rate
 	return nil
 }
@@ -301,7 +302,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		return nil
 	}
 	if !m.Has(m.force) {
-		if err := m.permit(continueStep, safety.Reassign(&v.Cluster, moves)); err != nil {
+		if err := m.permit(continueStep, safety.Reassign(v.ChoosingDirs(), moves)); err != nil {
 			return err
 		}
 	}

@@ -29,6 +29,8 @@ type Disk struct {
 	// Largest is the size of a replica that fits on each volume which the broker may choose for it.
 	// It is 0 if there is only one volume.
 	Largest int64
+	// Roomiest replaces Largest for a tool that chooses the volume itself.
+	Roomiest int64
 }
 
 // Room returns how many bytes fit right now, below the brim and outside of the reserve.
@@ -122,7 +124,8 @@ func DiskOf(resp *kmsg.DescribeLogDirsResponse) (sum Disk) {
 		sum.Unsure = max(int64(fullest*float64(sum.Capacity))-sum.Used, 0)
 	}
 	if len(volumes) > 1 {
-		sum.Largest = max(slices.MinFunc(choices, func(a, b Volume) int { return cmp.Compare(a.Room(), b.Room()) }).Room(), 1)
+		byRoom := func(a, b Volume) int { return cmp.Compare(a.Room(), b.Room()) }
+		sum.Largest, sum.Roomiest = max(slices.MinFunc(choices, byRoom).Room(), 1), max(slices.MaxFunc(volumes, byRoom).Room(), 1)
 	}
 	return sum
 }

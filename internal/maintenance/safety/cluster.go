@@ -96,6 +96,17 @@ func (p *Partition) SetMinISR(leaders kafka.MinISR, all []kafka.MinISR) {
 // Move gives a partition new replicas.
 type Move = balance.Move
 
+// ChoosingDirs returns the cluster as it is for a tool that chooses the log directory of each new
+// replica. A replica then has to fit only one disk of its broker.
+func (c *Cluster) ChoosingDirs() *Cluster {
+	out := *c
+	out.Brokers = slices.Clone(c.Brokers)
+	for i, b := range c.Brokers {
+		out.Brokers[i].Disk.Largest = b.Disk.Roomiest
+	}
+	return &out
+}
+
 // Broker returns a registered broker. For any other ID, it returns a broker that isn't live.
 func (c *Cluster) Broker(id kafka.BrokerID) (b Broker, registered bool) {
 	if i := slices.IndexFunc(c.Brokers, func(b Broker) bool { return b.ID == id }); i >= 0 {

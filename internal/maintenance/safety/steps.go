@@ -32,7 +32,7 @@ func Stop(c *Cluster, nodes ...kafka.BrokerID) Verdict {
 
 // Drain judges the moves of DrainPlan. The brokers keep running; ask Stop afterwards.
 func Drain(c *Cluster, brokers ...kafka.BrokerID) Verdict {
-	t := newTrial(c)
+	t := newTrial(c.ChoosingDirs())
 	for _, id := range brokers {
 		// A broker that was unregistered may still be named as a replica.
 		if _, ok := c.Broker(id); !ok && !slices.ContainsFunc(c.Partitions, func(p Partition) bool { return slices.Contains(p.Replicas, id) }) {
@@ -55,7 +55,7 @@ func DrainPlan(c *Cluster, brokers ...kafka.BrokerID) (moves []Move, stuck []kaf
 			moves = append(moves, Move{Partition: p.ID, Replicas: target})
 		}
 	}
-	more, stuck := c.Layout().Drain(brokers...)
+	more, stuck := c.ChoosingDirs().Layout().Drain(brokers...)
 	return append(moves, more...), stuck
 }
 

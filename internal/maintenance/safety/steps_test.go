@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cluster/balance"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
@@ -100,14 +102,21 @@ func TestUnreachableVoters(t *testing.T) {
 	f(Stop(c, 7, 8), "can't reach")
 }
 
-func TestReplicaMustFitOneDisk(t *testing.T) {
+// drain chooses the directory. With a plain reassignment, the broker may take its small disk.
+func TestDrainNeedsOnlyOneLargeDisk(t *testing.T) {
 	one := []kafka.BrokerID{1}
+	disk := balance.DiskOf(&kmsg.DescribeLogDirsResponse{Dirs: []kmsg.DescribeLogDirsResponseDir{
+		{Dir: "/small", TotalBytes: 600, UsableBytes: 600}, {Dir: "/large", TotalBytes: 6000, UsableBytes: 6000},
+	}})
 	c := &Cluster{
-		Brokers:    []Broker{{ID: 1, Live: true}, {ID: 2, Live: true, Disk: balance.Disk{Capacity: 1000, Largest: 400}}},
+		Brokers:    []Broker{{ID: 1, Live: true}, {ID: 2, Live: true, Disk: disk}},
 		Voters:     []Voter{{ID: 1, Live: true}},
-		Partitions: []Partition{{Leader: 1, Replicas: one, ISR: one, Size: 400}},
+		Partitions: []Partition{{Leader: 1, Replicas: one, ISR: one, Size: 5700}},
 	}
 	if v := Drain(c, 1); !v.Safe {
+		t.Error(v.Reasons)
+	}
+	if v := Reassign(c, []Move{{Replicas: []kafka.BrokerID{2}}}); !v.Has(NoSpace) {
 		t.Error(v.Reasons)
 	}
 	c.Partitions[0].Size++
