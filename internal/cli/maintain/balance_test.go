@@ -109,6 +109,21 @@ func TestNewReplicasSpareASmallDisk(t *testing.T) {
 	}
 }
 
+// The emptiest disk would get them all, and their traffic. The broker deals them out.
+func TestTinyReplicasAreLeftToTheBroker(t *testing.T) {
+	v, m := crowdedView(), &mover{chosenDirs: map[newReplica]string{}}
+	v.Reports = map[kafka.BrokerID]*clusterview.Report{3: {Volumes: []balance.Volume{
+		{Disk: balance.Disk{Capacity: 1e12, Used: 10e9}, Dirs: []string{"/a"}}, {Disk: balance.Disk{Capacity: 1e12, Used: 11e9}, Dirs: []string{"/b"}},
+	}}}
+	var moves []safety.Move
+	for i, p := range v.Partitions {
+		v.Partitions[i].Size, moves = int64(i)*1e6, append(moves, safety.Move{Partition: p.ID, Replicas: []kafka.BrokerID{1, 3}})
+	}
+	if req := m.dirRequests(v, moves)[3]; req != nil {
+		t.Errorf("got %v", req.Dirs)
+	}
+}
+
 func TestMoveDirs(t *testing.T) {
 	t.Parallel()
 	node := clitest.Start(t, "log.dirs={DIR}/data,{DIR}/other")

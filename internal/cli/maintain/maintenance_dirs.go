@@ -35,7 +35,7 @@ func (m *mover) dirRequests(v *clusterView, moves []safety.Move) map[kafka.Broke
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
 		for _, id := range move.Replicas {
-			if r := v.Reports[id]; r == nil || len(r.Volumes) < 2 || slices.Contains(p.Replicas, id) {
+			if r := v.Reports[id]; r == nil || !balance.NeedsChoice(r.Volumes, p.Size) || slices.Contains(p.Replicas, id) {
 				continue
 			}
 			if requests[id] == nil {
