@@ -32,6 +32,7 @@ type configView struct {
 	config  *config.Broker
 	id      kafka.BrokerID
 	loggers Loggers
+	node    []config.Entry // kept, because a request can ask for them many times
 }
 
 func describeConfigs(r *rpc.Request, a Authorize, v configView) *rpc.Pending {
@@ -132,7 +133,10 @@ func (v *configView) entries(q *kmsg.DescribeConfigsRequestResource) ([]config.E
 		if err := v.ownID(name, "or empty string, "); err != nil {
 			return nil, err
 		}
-		return v.nodeEntries(), nil
+		if v.node == nil {
+			v.node = v.nodeEntries()
+		}
+		return v.node, nil
 	case metadata.ResourceBrokerLogger:
 		if name == "" {
 			return nil, kerr.InvalidRequest.With("Broker id must not be empty")

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,7 @@ type entry struct {
 	name, topic string
 	id          [16]byte
 	number      int32
+	keys        string // the configs that are asked for
 }
 
 func (r *repeats) is(e entry) bool {
@@ -86,7 +88,7 @@ func dropRepeats(req kmsg.Request) {
 		}
 	case *kmsg.DescribeConfigsRequest:
 		q.Resources = slices.DeleteFunc(q.Resources, func(x kmsg.DescribeConfigsRequestResource) bool {
-			return r.is(entry{name: x.ResourceName, number: int32(x.ResourceType)})
+			return r.is(entry{name: x.ResourceName, number: int32(x.ResourceType), keys: fmt.Sprintf("%q", x.ConfigNames)})
 		})
 	case *kmsg.ListPartitionReassignmentsRequest:
 		for i, t := range q.Topics {

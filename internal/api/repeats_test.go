@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -40,5 +41,25 @@ func TestDropRepeats(t *testing.T) {
 	}
 	if n != answeredRepeats+1 {
 		t.Errorf("the partition is named %d times", n)
+	}
+}
+
+func TestOtherConfigNamesAreNoRepeat(t *testing.T) {
+	w := newConfiguredWorld(t)
+	keys := []string{"num.io.threads", "num.partitions", "log.dirs", "node.id", "process.roles", "listeners"}
+	q := &kmsg.DescribeConfigsRequest{Version: 4}
+	for _, key := range slices.Concat(keys, slices.Repeat(keys[:1], 50)) {
+		q.Resources = append(q.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(w.ID), ConfigNames: []string{key},
+		})
+	}
+	var got []string
+	for _, r := range call(w, w.DescribeConfigs, q, kmsg.NewPtrDescribeConfigsResponse()).Resources {
+		for _, c := range r.Configs {
+			got = append(got, c.Name)
+		}
+	}
+	if want := slices.Concat(keys, slices.Repeat(keys[:1], answeredRepeats)); !slices.Equal(got, want) {
+		t.Errorf("described %v, want %v", got, want)
 	}
 }
