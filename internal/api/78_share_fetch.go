@@ -52,10 +52,16 @@ func (s *Shares) ShareFetch(r *rpc.Request) *rpc.Pending {
 	}
 	c := &shareFetch{shareCall: call, deadline: r.Received.Add(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
 	if err := c.enterSession(r, req); errors.Is(err, kerr.ShareSessionLimitReached) {
+		if err != error(kerr.ShareSessionLimitReached) {
+			c.causes.logAny(err) // only the log can say that the memory is the limit
+		}
 		// The wait keeps the client from retrying in a tight loop.
 		return &rpc.Pending{Deadline: c.deadline, Finish: func(r *rpc.Request, _ bool) { failShare(r, err) }}
 	} else if err != nil {
 		return failShare(r, err)
+	}
+	if !r.Reserve(rpc.Decoded, len(c.entries)*sharing.PerEntry) {
+		return nil
 	}
 	c.want = sharing.Fetch{Settings: c.settings, MaxBytes: min(int(req.MaxBytes), s.Broker.Limits.FetchMaxBytes), MinOneBatch: true}
 	c.want.Demand = delivery.Demand{

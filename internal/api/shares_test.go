@@ -39,6 +39,9 @@ type crew struct {
 
 var crewKey = share.Key{Group: "g", Topic: topicID(1)}
 
+// crewPartitions is how many partitions its sessions may have together.
+const crewPartitions = 12_000
+
 func newCrew(b *bank) *crew {
 	c := &crew{bank: b, epochs: map[string]int32{}}
 	b.apply(&schema.FeatureLevelRecord{Name: "share.version", FeatureLevel: 2})
@@ -47,9 +50,10 @@ func newCrew(b *bank) *crew {
 	})}
 	c.shares = &Shares{Broker: b.world.Broker, Shards: c.states, Set: sharing.NewSet(sharing.Options{
 		Image: b.set.Image, Config: b.world.Config, Replica: b.set.LookupID, Now: func() time.Time { return b.now }, MaxSessions: 2,
-		Coordinator: func(kind kmsg.Key, it share.Item, done func(share.Item)) { done(c.state(kind, it)) },
-		DeadLetters: c.deadLetters,
-		Warn:        func(string, ...any) {},
+		SessionBytes: crewPartitions * sharing.PerEntry,
+		Coordinator:  func(kind kmsg.Key, it share.Item, done func(share.Item)) { done(c.state(kind, it)) },
+		DeadLetters:  c.deadLetters,
+		Warn:         func(string, ...any) {},
 		After: func(d time.Duration, f func()) func() bool {
 			if d == 0 {
 				f()
@@ -208,6 +212,41 @@ func TestShareSessions(t *testing.T) {
 	c.takes("b", 9, "0-2*1 in 3")
 	c.apply(&schema.FeatureLevelRecord{Name: "share.version"})
 	c.takes("b", 9, "error 35")
+}
+
+func TestShareSessionsStayWithinTheirMemory(t *testing.T) {
+	c := newCrew(newBank(t))
+	wide := func(member string, partitions int) *kmsg.ShareFetchRequest {
+		q := c.fetchOf(member, 0)
+		q.Topics[0].Partitions = make([]kmsg.ShareFetchRequestTopicPartition, partitions)
+		for i := range partitions {
+			q.Topics[0].Partitions[i].Partition = int32(i)
+		}
+		return q
+	}
+	f := func(member string, opens bool, partitions int, want int16) {
+		t.Helper()
+		if opens {
+			c.epochs[member] = sharing.OpenEpoch
+		}
+		r, p := c.begin(c.shares.ShareFetch, wide(member, partitions))
+		finish(r, p)
+		if got := answer(t, r, kmsg.NewPtrShareFetchResponse()).ErrorCode; got != want {
+			t.Errorf("%d partitions for %s: error %d, want %d", partitions, member, got, want)
+		}
+	}
+	const half = crewPartitions / 2
+	full := kerr.ShareSessionLimitReached.Code
+	f("a", true, half, 0)
+	f("b", true, half+1, full)
+	f("b", true, half, 0)
+	f("b", false, half+1, full)
+	f("b", true, half, 0) // it replaces its session
+	if got := c.memoryOf(c.shares.ShareFetch, wide("b", 1)); got != "decoded" {
+		t.Errorf("a small request in a large session reserves %s", got)
+	}
+	c.shares.Set.Close(sharing.Member{Group: crewKey.Group, ID: "a"})
+	f("b", false, half+1, 0)
 }
 
 func TestShareStateFailures(t *testing.T) {

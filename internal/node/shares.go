@@ -53,9 +53,10 @@ func (c *coordinators) addShares(n *Node) {
 		Replica: func(id kafka.TopicID, partition int32) (*replica.Replica, error) {
 			return n.broker.replicas.LookupID(id, partition)
 		},
-		After:       func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
-		MaxSessions: conf.GroupShareMaxShareSessions(),
-		Warn:        logging.Named(n.log, logging.DeadLetters).Warn,
+		After:        func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
+		MaxSessions:  conf.GroupShareMaxShareSessions(),
+		SessionBytes: n.budgets().Sessions,
+		Warn:         logging.Named(n.log, logging.DeadLetters).Warn,
 	})
 }
 

@@ -48,7 +48,7 @@ type Budgets struct {
 
 	Decoded, Answers int64 // for requests and answers that need much memory
 	MaxMemory        int   // for one of them, which may overdraw its budget
-	Sessions         int64 // for the fetch sessions of consumers, and again of followers
+	Sessions         int64 // for the fetch sessions of consumers, again of followers, and for share sessions
 
 	Conversions int // for old consumers, and again for old producers
 	// Each conversion may unpack UsualUnpacked bytes at once. One of them may unpack MaxUnpacked.

@@ -32,6 +32,10 @@ type Entry struct {
 	Seen bool // it has existed at some time during the session
 }
 
+// PerEntry is the memory for a partition of a session, with what a waiting request has for it. The
+// value is rounded up from the sizes of the structs.
+const PerEntry = 256
+
 // maxUnseen limits the partitions of a session that have never existed, so that requests can't fill
 // the memory. The value is a guess. A client only names such partitions if our metadata is behind.
 const maxUnseen = 10_000
@@ -40,7 +44,9 @@ const maxUnseen = 10_000
 func (s *Set) Open(m Member, conn string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sessionLocked(m) == nil {
+	if old := s.sessionLocked(m); old != nil {
+		s.entries -= len(old.entries)
+	} else {
 		if s.sessions >= s.opts.MaxSessions {
 			return kerr.ShareSessionLimitReached
 		}
@@ -75,10 +81,16 @@ func (s *Set) Continue(m Member, epoch int32, add, forget []kafka.TopicIDPartiti
 		return nil, kerr.InvalidShareSessionEpoch
 	}
 	entries, err := changed(s.opts.Image(), x.entries, add, forget)
-	if err == nil {
-		x.epoch, x.entries = epoch%math.MaxInt32+1, entries
+	if err != nil {
+		return nil, err
 	}
-	return entries, err
+	total := s.entries + len(entries) - len(x.entries)
+	if limit := s.opts.SessionBytes; limit > 0 && int64(total)*PerEntry > limit {
+		return nil, kerr.ShareSessionLimitReached.With(
+			"the share sessions of this broker may have %d partitions together; give the node more memory", limit/PerEntry)
+	}
+	x.epoch, x.entries, s.entries = epoch%math.MaxInt32+1, entries, total
+	return entries, nil
 }
 
 // Advance is like Continue, for a request that doesn't fetch.
@@ -165,6 +177,7 @@ func (s *Set) removeSession(m Member, conn string) (partitions []*Partition) {
 		return nil
 	}
 	g := s.groups[m.Group]
+	s.entries -= len(g.sessions[m.ID].entries)
 	delete(g.sessions, m.ID)
 	s.sessions--
 	s.dropIfEmptyLocked(m.Group)

@@ -31,6 +31,8 @@ type Options struct {
 	After func(d time.Duration, f func()) (stop func() bool)
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
+	// SessionBytes limits the partitions of all sessions, with PerEntry for each. 0 means no limit.
+	SessionBytes int64
 	// Warn logs a line, like slog.Logger.Warn.
 	Warn func(msg string, args ...any)
 }
@@ -46,6 +48,7 @@ type Set struct {
 	mu       sync.Mutex
 	groups   map[string]*group
 	sessions int // in all groups
+	entries  int // of all sessions
 }
 
 // group exists while it has a session or a partition.
