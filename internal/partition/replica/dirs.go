@@ -55,6 +55,9 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 		if errors.Is(err, kerr.KafkaStorageError) {
 			return kerr.KafkaStorageError.With("Partition %v is offline", p)
 		}
+		if !s.takesMoves(d) { // the creation would hold up all metadata
+			return errNoAnswer(d)
+		}
 		s.dirs.Prefer(p, d)
 		if errors.Is(err, kerr.NotLeaderOrFollower) {
 			return kerr.ReplicaNotAvailable
@@ -70,8 +73,8 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	switch to := r.movesTo(); {
 	case to == d:
 		return nil
-	case r.Log().Dir() != d.Dir && !s.takesMoves(d): // tools repeat the request after this error
-		return kerr.ReplicaNotAvailable.With("The log directory %s doesn't answer", d.Name)
+	case r.Log().Dir() != d.Dir && !s.takesMoves(d):
+		return errNoAnswer(d)
 	case to != nil:
 		s.cancelMove(r)
 	}
@@ -87,6 +90,11 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	}
 	r.beginMove(future, d)
 	return nil
+}
+
+// errNoAnswer has a code after which tools repeat the request.
+func errNoAnswer(d *Dir) error {
+	return kerr.ReplicaNotAvailable.With("The log directory %s doesn't answer", d.Name)
 }
 
 // DirFailed takes all replicas in a log directory offline because its disk failed. Replicas in

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -162,6 +163,22 @@ func TestNoMoveBeginsIntoAFrozenDirectory(t *testing.T) {
 	hanging()
 	if err := move(); err != nil {
 		t.Errorf("after the thaw: %v", err)
+	}
+}
+
+// drain chooses directories by their space alone.
+func TestFrozenDirectoryIsNotRememberedForANewReplica(t *testing.T) {
+	m := newMover(t)
+	if err := m.open(); err != nil {
+		t.Fatal(err)
+	}
+	m.dirs[1].Waits().Abandoned.Add(1)
+	coming := kafka.TopicPartition{Topic: "coming"}
+	if err := m.set.AlterDir(t0, coming, "/b"); !errors.Is(err, kerr.ReplicaNotAvailable) {
+		t.Errorf("got %v", err)
+	}
+	if dirs, err := m.set.dirs.Candidates(coming, &metadata.Partition{}); err != nil || dirs[0] == m.dirs[1] {
+		t.Errorf("it would be created in /b (%v)", err)
 	}
 }
 
