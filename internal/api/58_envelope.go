@@ -28,7 +28,7 @@ type Ask func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, err
 // long it searches for one (request.timeout.ms).
 func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
-		if _, ok := sizeOf(r, r.Body); !ok || !reserveDecoded(r, r.Body) {
+		if size, ok := sizeOf(r, r.Body); !ok || !reserveDecoded(r, r.Body) || !reserveForwarded(r, size) {
 			return nil
 		}
 		sent := inCurrentVersion(r)

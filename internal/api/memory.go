@@ -72,6 +72,15 @@ func reserveDecoded(r *rpc.Request, body []byte) bool {
 	return reserveWithin(r, bytes)
 }
 
+// perCreated is a topic in the answer to CreateTopics, which lists all of its configs.
+const perCreated = 2 << 10
+
+// reserveForwarded waits for the memory of a controller's answer that is far larger than its
+// request.
+func reserveForwarded(r *rpc.Request, size schema.Size) bool {
+	return kmsg.Key(r.Key) != kmsg.CreateTopics || r.Reserve(rpc.Answer, size.Entries*perCreated)
+}
+
 func sizeOf(r *rpc.Request, body []byte) (_ schema.Size, ok bool) {
 	size, err := schema.SizeOfRequest(r.Key, r.Version, body)
 	if err != nil {

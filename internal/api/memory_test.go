@@ -90,6 +90,9 @@ func TestRequestsReserveMemory(t *testing.T) {
 		f(want, decodes, deletion(n))
 	}
 	f("refused", Forward(nil, 0), deletion(20_000))
+	noController := Forward(func(_ kmsg.Request, _ time.Time, done func(kmsg.Response, error)) { done(nil, kerr.RequestTimedOut) }, 0)
+	f("none", noController, createTopics(7, "t"))
+	f("answer", noController, createTopics(7, slices.Repeat([]string{"t"}, 500)...))
 	f("refused", w.Fetch, wideFetch(2, "t", 20_000)) // no follower has so many here
 	f("none", w.DescribeConfigs, configsOf(1))
 	f("answer", w.DescribeConfigs, configsOf(200))
