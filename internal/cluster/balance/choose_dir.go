@@ -8,8 +8,8 @@ import (
 // A replica below one part in tiny of each volume can't overflow any, even with hundreds of others.
 const tiny = 10_000
 
-// NeedsChoice reports whether it matters to the space which volume gets a new replica. Tiny ones are
-// better dealt out by the broker. They would all go to the emptiest volume, and grow there.
+// NeedsChoice reports whether it matters to the space which volume gets a new replica. Tiny ones
+// are better dealt out by the broker. They would all go to the emptiest volume, and grow there.
 func NeedsChoice(volumes []Volume, size int64) bool {
 	return len(volumes) > 1 && slices.ContainsFunc(volumes, func(v Volume) bool { return v.Capacity > 0 && size >= v.Capacity/tiny })
 }
