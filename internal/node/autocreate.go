@@ -126,8 +126,8 @@ func (n *Node) autoCreate(client *rpc.Request, names []string) {
 			fault := err
 			if err == nil && i < len(resp.Topics) {
 				fault = kerr.ForCode(resp.Topics[i].ErrorCode)
-				if fault != nil && resp.Topics[i].ErrorMessage != nil {
-					fault = errors.New(*resp.Topics[i].ErrorMessage)
+				if coded, ok := errors.AsType[*kerr.Error](fault); ok && resp.Topics[i].ErrorMessage != nil {
+					fault = coded.With("%s", *resp.Topics[i].ErrorMessage)
 				}
 				// After NOT_CONTROLLER, the client's next attempt reaches the new controller.
 				if code := resp.Topics[i].ErrorCode; code == kerr.TopicAlreadyExists.Code || code == kerr.NotController.Code {

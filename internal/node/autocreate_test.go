@@ -140,13 +140,14 @@ func TestTooFewBrokers(t *testing.T) {
 	cl := client(t, n)
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{"g"}
-	for log.count("offsets.topic.replication.factor") == 0 && t.Context().Err() == nil {
+	wait.Until(t, "the log to name the key", func() bool {
 		for range 3 {
 			if got := ask[*kmsg.FindCoordinatorResponse](t, cl, find); got.Coordinators[0].ErrorCode != fkerr.CoordinatorNotAvailable.Code {
 				t.Fatalf("the coordinator is %+v", got.Coordinators[0])
 			}
 		}
-	}
+		return log.count("offsets.topic.replication.factor") > 0
+	})
 	if got := log.count("offsets.topic.replication.factor"); got != 1 {
 		t.Errorf("the log names the key %d times", got)
 	}
