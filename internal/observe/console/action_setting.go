@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,37 +12,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/maintenance/preview"
 )
 
 const minISRKey = "min.insync.replicas"
 
 // settingPlan says what another value of a topic's config does.
 type settingPlan struct {
-	Old      string   `json:"old"`
-	New      string   `json:"new"`
-	Warnings []string `json:"warnings"`
-	Expiry   *expiry  `json:"expiry"` // nil unless retention gets stricter
+	Old      string          `json:"old"`
+	New      string          `json:"new"`
+	Warnings []string        `json:"warnings"`
+	Expiry   *preview.Expiry `json:"expiry"` // nil unless retention gets stricter
 }
 
-// topicSettings has the values in force, by key.
-type topicSettings map[string]string
-
-// value parses a config as a broker does.
-func (t topicSettings) value(key string) config.Value {
-	v, _ := config.TopicTable.Lookup(key).Parse(t[key]) // a broker has accepted it
-	return v
-}
-
-func (t topicSettings) hasPolicy(name string) bool {
-	return slices.Contains(t.value("cleanup.policy").List, name)
-}
-
-func settingsOf(k *connection, s *step) (topicSettings, error) {
+func settingsOf(k *connection, s *step) (preview.Settings, error) {
 	if s.Setting == minISRKey {
 		return nil, refuse(http.StatusBadRequest, "use the action min-isr, which asks whether the value is safe")
 	}
 	rows, err := topicConfigs(k, s.Topic)
-	all := topicSettings{}
+	all := preview.Settings{}
 	for _, row := range rows {
 		all[row.Name] = row.Value
 	}
@@ -71,7 +58,11 @@ func planSetting(k *connection, s *step) (any, error) {
 			return nil, err
 		}
 	}
-	return settingPlan{Old: before[s.Setting], New: after[s.Setting], Warnings: list(settingWarnings(before, after)), Expiry: planExpiry(l, before, after)}, nil
+	warnings := []string{}
+	for _, w := range preview.Warnings(before, after) {
+		warnings = append(warnings, w.Text)
+	}
+	return settingPlan{Old: before[s.Setting], New: after[s.Setting], Warnings: warnings, Expiry: planExpiry(l, before, after)}, nil
 }
 
 func setSetting(k *connection, s *step) error {
@@ -105,31 +96,6 @@ func alterConfigs(k *connection, req *kmsg.IncrementalAlterConfigsRequest) error
 		err = cmp.Or(err, codeError(resource.ErrorCode, resource.ErrorMessage))
 	}
 	return err
-}
-
-// settingWarnings names what a change can lose, apart from retention.
-func settingWarnings(before, after topicSettings) (warnings []string) {
-	warn := func(applies bool, text string) {
-		if applies {
-			warnings = append(warnings, text)
-		}
-	}
-	shrinks := func(key string) bool { return after.value(key).Int < before.value(key).Int }
-	becomes := func(key string, on bool) bool { return after.value(key).Bool == on && before.value(key).Bool != on }
-	compacts := after.hasPolicy("compact")
-	warn(compacts && !before.hasPolicy("compact"),
-		"Compaction deletes all but the last record of each key, and all records without a key. New records without a key are refused.")
-	rollsSooner := shrinks("segment.ms") || shrinks("segment.bytes") || shrinks("segment.index.bytes")
-	const ratio = "min.cleanable.dirty.ratio"
-	cleansSooner := shrinks("min.compaction.lag.ms") || shrinks("max.compaction.lag.ms") || after.value(ratio).Num < before.value(ratio).Num
-	expires := min(after.retention("retention.ms"), after.retention("retention.bytes")) < math.MaxInt64
-	warn(expires && rollsSooner, "Records beyond the retention go sooner, because their segments end sooner. A group that lags may then miss them.")
-	warn(compacts && (rollsSooner || cleansSooner), "Compaction may delete records sooner. A group that lags may then miss older values of a key.")
-	warn(compacts && shrinks("delete.retention.ms"), "Tombstones go sooner. A group that lags may then miss that a key was deleted.")
-	warn(becomes("remote.storage.enable", false), "All records that are only in remote storage are deleted.")
-	warn(becomes("unclean.leader.election.enable", true), "A replica that lacks acknowledged records may become the leader. Those records are then lost.")
-	warn(shrinks("max.message.bytes"), "Larger batches are refused.")
-	return warnings
 }
 
 // defaultOf returns the value that a topic has without one of its own. The synonyms in a topic's

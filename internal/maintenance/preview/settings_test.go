@@ -1,4 +1,4 @@
-package console
+package preview
 
 import (
 	"strings"
@@ -8,14 +8,14 @@ import (
 func TestSettingsThatDeleteSooner(t *testing.T) {
 	f := func(policy, key, from, to, want string) {
 		t.Helper()
-		with := func(value string) topicSettings {
-			return topicSettings{"cleanup.policy": policy, "retention.ms": "1000", "retention.bytes": "-1", key: value}
+		with := func(value string) Settings {
+			return Settings{"cleanup.policy": policy, "retention.ms": "1000", "retention.bytes": "-1", key: value}
 		}
-		if got := strings.Join(settingWarnings(with(from), with(to)), " "); !strings.Contains(got, want) {
-			t.Errorf("a smaller %s: %q", key, got)
+		if got := Warnings(with(from), with(to)); len(got) != 1 || !got[0].Deletes || !strings.Contains(got[0].Text, want) {
+			t.Errorf("a smaller %s: %v", key, got)
 		}
-		if got := settingWarnings(with(to), with(from)); got != nil {
-			t.Errorf("a larger %s: %q", key, got)
+		if got := Warnings(with(to), with(from)); got != nil {
+			t.Errorf("a larger %s: %v", key, got)
 		}
 	}
 	f("delete", "segment.ms", "604800000", "1000", "beyond the retention")
