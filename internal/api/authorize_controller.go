@@ -115,7 +115,10 @@ func (c *Controller) context(r *rpc.Request) controller.Context {
 		return a.later(r, auth.Action{Operation: op, Type: kmsg.ACLResourceTypeTopic, Quiet: quiet})
 	}
 	switch kmsg.Key(r.Key) {
+	case kmsg.IncrementalAlterConfigs:
+		x.Operates = a.operates(r)
 	case kmsg.CreateTopics:
+		x.Operates = a.operates(r)
 		if !a.quietly(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeCluster, clusterName) {
 			x.Authorized = topics(kmsg.ACLOperationCreate, false)
 		}
@@ -128,6 +131,12 @@ func (c *Controller) context(r *rpc.Request) controller.Context {
 		x.Authorized = topics(kmsg.ACLOperationAlter, false)
 	}
 	return x
+}
+
+// operates returns controller.Context.Operates for the sender of a request.
+func (a Authorize) operates(r *rpc.Request) func() bool {
+	may := a.later(r, auth.Action{Operation: kmsg.ACLOperationAlterConfigs, Type: kmsg.ACLResourceTypeCluster, Quiet: true})
+	return func() bool { return may == nil || may(clusterName) }
 }
 
 // withhold removes the items for which check returns an error. restore inserts check's results for

@@ -22,7 +22,7 @@ var notStored = []string{
 	"maintenance/preview",
 	// only sent
 	"observe", "insight/isrchanges", "insight/timeline", "insight/arrival", "insight/lag",
-	"quota/admission", "insight/activity", "insight/charts", "zookeeper/zkclient",
+	"quota/admission", "insight/activity", "insight/charts", "zookeeper/zkclient", "metadata/topicrules",
 	"kafka/extension.DurabilityReport", "kafka/extension.SlowSyncs", "kafka/extension.StoresQuery", "kafka/extension.RefusedStore",
 	// only in memory
 	"zookeeper/zktree.fields", "zookeeper/zktree.quotaDir",

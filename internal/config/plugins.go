@@ -32,9 +32,9 @@ var insteadOf = map[string]string{
 	"ssl.engine.factory.class": "Without it, only the ssl.* keys apply, and without a trust store every public authority is trusted. " +
 		"Set ssl.keystore.location, ssl.truststore.location and, for a listener, ssl.client.auth to what the plug-in enforced before you remove the key.",
 	"create.topic.policy.class.name": "Without it, everyone who may create a topic can choose any settings. " +
-		"Limit Create with ACLs, and set auto.create.topics.enable=false, before you remove the key.",
+		"Put its checks into the keys below highwater.topic.rules., or limit Create with ACLs, before you remove the key.",
 	"alter.config.policy.class.name": "Without it, everyone who may alter configs can set any value, also a retention that deletes records. " +
-		"Limit AlterConfigs with ACLs before you remove the key.",
+		"Put its checks into the keys below highwater.topic.rules., or limit AlterConfigs with ACLs, before you remove the key.",
 	"client.quota.callback.class": "Without it, only the quotas of users and client ids apply. Set them with kafka-configs before you remove the key.",
 	"config.providers": "Without its provider, the text ${…} itself becomes the value, also of a password. " +
 		"Put the values into files or variables, and refer to them with " + fileProvider + ", DirectoryConfigProvider or EnvVarConfigProvider.",

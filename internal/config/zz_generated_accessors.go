@@ -691,6 +691,36 @@ func (b *Broker) HighwaterTelemetryOtlpHeaders() string {
 	return b.value("highwater.telemetry.otlp.headers").Str
 }
 
+// HighwaterTopicRulesExempt returns highwater.topic.rules.exempt.
+func (b *Broker) HighwaterTopicRulesExempt() []string {
+	return b.value("highwater.topic.rules.exempt").List
+}
+
+// HighwaterTopicRulesMaxPartitions returns highwater.topic.rules.max.partitions.
+func (b *Broker) HighwaterTopicRulesMaxPartitions() int {
+	return int(b.value("highwater.topic.rules.max.partitions").Int)
+}
+
+// HighwaterTopicRulesMaxRetention returns highwater.topic.rules.max.retention.ms.
+func (b *Broker) HighwaterTopicRulesMaxRetention() time.Duration {
+	return duration.Of(b.value("highwater.topic.rules.max.retention.ms").Int, time.Millisecond)
+}
+
+// HighwaterTopicRulesMinInsyncReplicas returns highwater.topic.rules.min.insync.replicas.
+func (b *Broker) HighwaterTopicRulesMinInsyncReplicas() int {
+	return int(b.value("highwater.topic.rules.min.insync.replicas").Int)
+}
+
+// HighwaterTopicRulesMinReplicas returns highwater.topic.rules.min.replicas.
+func (b *Broker) HighwaterTopicRulesMinReplicas() int {
+	return int(b.value("highwater.topic.rules.min.replicas").Int)
+}
+
+// HighwaterTopicRulesUncleanElections returns highwater.topic.rules.unclean.elections.
+func (b *Broker) HighwaterTopicRulesUncleanElections() bool {
+	return b.value("highwater.topic.rules.unclean.elections").Bool
+}
+
 // HighwaterUnsyncedTopics returns highwater.unsynced.topics.
 func (b *Broker) HighwaterUnsyncedTopics() string {
 	return b.value("highwater.unsynced.topics").Str

@@ -70,6 +70,8 @@ func TestTopic(t *testing.T) {
 		orders, configs := s.content("orders"), configsOf("orders")
 		s.Run("backup run --once --strict"+store, 0)
 
+		// A restore holds its records without a limit, which this rule forbids to others.
+		s.Run("configs --alter --entity-type brokers --entity-default --add-config highwater.topic.rules.max.retention.ms=86400000", 0)
 		restore := "backup restore --yes" + store + " --topic "
 		s.Run(restore+"orders", 1, "has a topic orders", "keep it")
 		s.Run(restore+"__transaction_state --as state", 1, "internal topic")

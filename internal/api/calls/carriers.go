@@ -25,6 +25,11 @@ var (
 		req.EndpointType = 2
 		return req
 	}}
+	listReassignments = &carrier{name: "ListPartitionReassignments", empty: func() kmsg.Request {
+		req := kmsg.NewPtrListPartitionReassignmentsRequest()
+		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{} // nil means all
+		return req
+	}}
 	listGroups = &carrier{name: "ListGroups", empty: func() kmsg.Request {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.StatesFilter = []string{"Dead"} // no group has this state
@@ -45,6 +50,8 @@ func requestTags(req kmsg.Request) *kmsg.Tags {
 	case *kmsg.AlterReplicaLogDirsRequest:
 		return &m.UnknownTags
 	case *kmsg.AlterPartitionAssignmentsRequest:
+		return &m.UnknownTags
+	case *kmsg.ListPartitionReassignmentsRequest:
 		return &m.UnknownTags
 	case *kmsg.ListGroupsRequest:
 		return &m.UnknownTags
@@ -68,6 +75,8 @@ func partsOf(resp kmsg.Response) parts {
 	case *kmsg.DescribeClusterResponse:
 		return parts{&m.UnknownTags, &m.ErrorCode, &m.ErrorMessage}
 	case *kmsg.AlterPartitionAssignmentsResponse:
+		return parts{&m.UnknownTags, &m.ErrorCode, &m.ErrorMessage}
+	case *kmsg.ListPartitionReassignmentsResponse:
 		return parts{&m.UnknownTags, &m.ErrorCode, &m.ErrorMessage}
 	case *kmsg.ListGroupsResponse:
 		return parts{&m.UnknownTags, &m.ErrorCode, nil}

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension/tieredmsg"
 	"github.com/highwater/highwater/internal/log/loss"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/topicrules"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/standby"
@@ -121,8 +122,11 @@ var (
 )
 
 // Calls that the active controller decides. They need the permission of their carrier. Any broker
-// forwards the first two.
+// forwards the first three.
 var (
+	TopicRules = add(Call[None, topicrules.Rules]{
+		Row: Row{Name: "TopicRules", carrier: listReassignments, tag: 18519, Controller: describes},
+	})
 	Undelete = add(Call[undelete.Command, Done]{
 		Row: Row{Name: "Undelete", carrier: alterReassignments, tag: 18584, Controller: alter},
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/client/describe"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -128,6 +129,7 @@ func (p *Plan) create(configs map[string]string, validateOnly bool) (*kmsg.Creat
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(configs[key])})
 	}
 	req := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: brokerTimeoutMs, ValidateOnly: validateOnly}
+	extension.CreatesRestored.SetIf(&req.UnknownTags, true)
 	resp, err := call[*kmsg.CreateTopicsResponse](p.target, p.target.controller.Address, req)
 	if err == nil && len(resp.Topics) != 1 {
 		err = errIncomplete
@@ -141,6 +143,8 @@ func (p *Plan) create(configs map[string]string, validateOnly bool) (*kmsg.Creat
 		return nil, ErrExists
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return nil, fmt.Errorf("the login needs Create, Write and AlterConfigs on the topic %s", p.o.As)
+	case errors.Is(err, kerr.PolicyViolation):
+		err = fmt.Errorf("%w Highwater's rules for topics don't stop the restore of a login with AlterConfigs on the cluster", err)
 	case isTransient(err) && !validateOnly:
 		err = fmt.Errorf("%w; %w", err, ErrMayExist)
 	}
@@ -175,6 +179,7 @@ func (p *Plan) alter(change Change) error {
 		of.Configs = append(of.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{of}}
+	extension.AltersRestored.SetIf(&req.UnknownTags, true)
 	resp, err := call[*kmsg.IncrementalAlterConfigsResponse](p.target, p.target.controller.Address, req)
 	if err != nil || len(resp.Resources) != 1 {
 		return cmp.Or(err, errIncomplete)

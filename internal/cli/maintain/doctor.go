@@ -140,6 +140,7 @@ func (m *maintenance) examine(c *checkup, watch time.Duration) error {
 	hanging, unchecked := reader.CheckTransactions(x, m.someOf)
 	m.addDiagnosis(c, x, len(recovery) > 0, func() {
 		c.addNotices("config", reader.UnknownDefaults())
+		c.addNotices("rule", reader.RuleNotices(x.View))
 		c.addNotices("old-clients", reader.OldClients(x.View))
 		c.addNotices("certificate", reader.RefusedStores(x.View))
 		c.addNotices("transaction", hanging)

@@ -216,11 +216,14 @@ func (m *mover) awaitCordon(id kafka.BrokerID, on bool) error {
 			return false, err
 		}
 		for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
-			if t.ErrorCode == 0 || t.ErrorCode == kerr.InvalidReplicaAssignment.Code {
-				return on == (t.ErrorCode != 0), nil
+			switch t.ErrorCode {
+			case kerr.InvalidReplicaAssignment.Code:
+				return on, nil
+			case 0, kerr.PolicyViolation.Code: // a policy only sees a valid assignment
+				return !on, nil
 			}
 		}
-		// An ACL or a policy forbids the question. Wait for two heartbeats of the default interval.
+		// An ACL forbids the question. Wait for two heartbeats of the default interval.
 		return true, client.Sleep(m.Env.Context, 4*time.Second)
 	})
 }

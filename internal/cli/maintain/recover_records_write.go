@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/saved"
 	"github.com/highwater/highwater/internal/record"
@@ -188,6 +189,7 @@ func (r *recoverer) create(d *delivery) error {
 			{Name: "max.message.bytes", Value: new(strconv.Itoa(d.target.maxBytes))},
 		},
 	}}
+	extension.CreatesRestored.SetIf(&req.UnknownTags, true)
 	resp, err := r.Admin.Controller("createTopics", req)
 	if err != nil {
 		return err

@@ -14,9 +14,11 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/topicrules"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -46,10 +48,11 @@ type configChange struct {
 // are applied or none are.
 func (c *Controller) IncrementalAlterConfigs(x Context, req *kmsg.IncrementalAlterConfigsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	rules := c.rulesFor(&x, extension.AltersRestored, &req.UnknownTags)
 	records := c.alterEach(len(req.Resources), func(i int) metadata.Resource {
 		return metadata.Resource{Type: metadata.ResourceType(req.Resources[i].ResourceType), Name: req.Resources[i].ResourceName}
 	}, func(i int, res metadata.Resource) ([]Record, error) {
-		return c.incrementalAlter(&x, res, req.Resources[i].Configs)
+		return c.incrementalAlter(&x, rules, res, req.Resources[i].Configs)
 	}, func(i int, err error) {
 		out := kmsg.NewIncrementalAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName = req.Resources[i].ResourceType, req.Resources[i].ResourceName
@@ -86,7 +89,7 @@ func (c *Controller) alterEach(n int, at func(i int) metadata.Resource, alter fu
 	return records
 }
 
-func (c *Controller) incrementalAlter(x *Context, res metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) ([]Record, error) {
+func (c *Controller) incrementalAlter(x *Context, rules topicrules.Rules, res metadata.Resource, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) ([]Record, error) {
 	if err := checkResourceType(res); err != nil {
 		return nil, err
 	}
@@ -110,7 +113,7 @@ func (c *Controller) incrementalAlter(x *Context, res metadata.Resource, ops []k
 		}
 		changes = append(changes, configChange{op.Name, next})
 	}
-	return c.alter(x, res, now, changes, nil)
+	return c.alter(x, rules, res, now, changes, nil)
 }
 
 // combine adds elements to a list or removes them from it. Like Kafka, it compares elements
@@ -157,10 +160,11 @@ func (c *Controller) combine(res metadata.Resource, op kmsg.IncrementalAlterConf
 // AlterConfigs handles API 33, versions 0 to 2, deleting the configs that are not in the request.
 func (c *Controller) AlterConfigs(x Context, req *kmsg.AlterConfigsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+	rules := c.topicRules()
 	records := c.alterEach(len(req.Resources), func(i int) metadata.Resource {
 		return metadata.Resource{Type: metadata.ResourceType(req.Resources[i].ResourceType), Name: req.Resources[i].ResourceName}
 	}, func(i int, res metadata.Resource) ([]Record, error) {
-		return c.replaceConfigs(&x, res, req.Resources[i].Configs)
+		return c.replaceConfigs(&x, rules, res, req.Resources[i].Configs)
 	}, func(i int, err error) {
 		out := kmsg.NewAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName = req.Resources[i].ResourceType, req.Resources[i].ResourceName
@@ -170,7 +174,7 @@ func (c *Controller) AlterConfigs(x Context, req *kmsg.AlterConfigsRequest) Resu
 	return c.beforeLowerRules(together(req, c.noteCommand(records, true), resp, req.ValidateOnly))
 }
 
-func (c *Controller) replaceConfigs(x *Context, res metadata.Resource, configs []kmsg.AlterConfigsRequestResourceConfig) ([]Record, error) {
+func (c *Controller) replaceConfigs(x *Context, rules topicrules.Rules, res metadata.Resource, configs []kmsg.AlterConfigsRequestResourceConfig) ([]Record, error) {
 	if err := checkResourceType(res); err != nil {
 		return nil, err
 	}
@@ -186,7 +190,7 @@ func (c *Controller) replaceConfigs(x *Context, res metadata.Resource, configs [
 			}
 		}
 	}
-	return c.alter(x, res, now, set, drop)
+	return c.alter(x, rules, res, now, set, drop)
 }
 
 func checkResourceType(r metadata.Resource) error {
@@ -201,7 +205,7 @@ func checkResourceType(r metadata.Resource) error {
 
 // alter checks the new configs of one resource and returns the records. drop contains the configs
 // that a request deletes by omitting them.
-func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Config, set, drop []configChange) ([]Record, error) {
+func (c *Controller) alter(x *Context, rules topicrules.Rules, res metadata.Resource, now *metadata.Config, set, drop []configChange) ([]Record, error) {
 	before := entries(now)
 	after := entries(now)
 	var records []Record
@@ -236,7 +240,7 @@ func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Conf
 			return nil, err
 		}
 	}
-	return records, cmp.Or(c.checkExists(res), c.checkEndOfTiering(res, after))
+	return records, cmp.Or(c.checkExists(res), c.checkEndOfTiering(res, after), c.checkNewConfigs(rules, res, after))
 }
 
 func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configChange, before map[string]string) error {
@@ -245,6 +249,11 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 	}
 	if err := cmp.Or(checkRecoveryConfig(res, ch), checkProtection(ch, before[ch.name]), checkSafeguardTypo(ch), c.checkDefaultPolicy(ch, before[ch.name])); err != nil {
 		return err
+	}
+	if ch.value != nil {
+		if err := topicrules.CheckSetting(ch.name, *ch.value, res.Name == ""); err != nil {
+			return err
+		}
 	}
 	img := c.Image()
 	others := without(c.opt.voters(), c.opt.NodeID)

@@ -161,6 +161,8 @@ type Context struct {
 	// Describable reports whether the principal may find out that a topic exists (DeleteTopics), or
 	// read its configs (CreateTopics). nil allows all topics.
 	Describable func(topic string) bool
+	// Operates reports whether the principal may change the configs of the cluster. nil means yes.
+	Operates func() bool
 	// Admit charges the partitions that are about to be created or deleted for one topic to the
 	// client's quota, or refuses them. nil admits everything.
 	Admit func(partitions int) error

@@ -21,6 +21,9 @@ func (c *Controller) Handle(x Context, req kmsg.Request) (Result, bool) {
 	if res, ok := c.handleAdoption(&x, req); ok {
 		return res, true
 	}
+	if res, ok := c.describeRules(req); ok {
+		return res, true
+	}
 	switch q := req.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return c.CreateTopics(x, q), true

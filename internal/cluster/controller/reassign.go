@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/topicrules"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -18,6 +19,7 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	var records []Record
+	rules := c.topicRules()
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		out := kmsg.NewAlterPartitionAssignmentsResponseTopic()
@@ -26,7 +28,7 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 			q := &t.Partitions[j]
 			o := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			o.Partition = q.Partition
-			r, err := c.reassign(t.Topic, q, req.Version == 0 || req.AllowReplicationFactorChange)
+			r, err := c.reassign(rules, t.Topic, q, req.Version == 0 || req.AllowReplicationFactorChange)
 			if err != nil {
 				setError(&o.ErrorCode, &o.ErrorMessage, err)
 				if err == error(kerr.NoReassignmentInProgress) {
@@ -45,7 +47,7 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 	return atomic(records, resp)
 }
 
-func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyFactor bool) (*schema.PartitionChangeRecord, error) {
+func (c *Controller) reassign(rules topicrules.Rules, topic string, q *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyFactor bool) (*schema.PartitionChangeRecord, error) {
 	t := c.Image().Topic(topic)
 	if t == nil {
 		return nil, kerr.UnknownTopicOrPartition.With("Unable to find a topic named %s.", topic)
@@ -64,9 +66,12 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 	if err := c.checkAssignment(target, -1); err != nil {
 		return nil, err
 	}
-	// During a reassignment, the replication factor is that of its target.
-	if was := len(withoutAll(p.Replicas, p.Removing)); !anyFactor && len(target) != was {
+	if was := factorOf(&p); !anyFactor && len(target) != was {
 		return nil, kerr.InvalidReplicationFactor.With("The replication factor is changed from %d to %d", was, len(target))
+	}
+	// A new target may go back to the factor before a running reassignment, as a cancellation does.
+	if err := c.checkNewLayout(rules, t, t.Len(), min(factorOf(&p), len(p.Replicas)-len(p.Adding)), len(target)); err != nil {
+		return nil, err
 	}
 	// A reassignment may already be in progress. Replicas that it was adding and that are also in
 	// the new target are still being added. Those that are not in the new target are now being

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/topicrules"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -119,7 +120,8 @@ func (c *Controller) handleAdoption(x *Context, req kmsg.Request) (Result, bool)
 	return together(req, records, resp, validateOnly), true
 }
 
-// adopt sets the retention, because the cluster's default might delete the uploads at once.
+// adopt sets the retention, because the cluster's default might delete the uploads at once. Like
+// any restore, it is exempt from the rules for topics.
 func (c *Controller) adopt(x *Context, a safeguard.Adoption) ([]Record, error) {
 	switch live := c.Image().TopicByID(a.ID); {
 	case live != nil && live.Name == a.Name:
@@ -135,7 +137,7 @@ func (c *Controller) adopt(x *Context, a safeguard.Adoption) ([]Record, error) {
 		{Name: "remote.storage.enable", Value: new("true")}, {Name: "cleanup.policy", Value: new("delete")},
 		{Name: "retention.ms", Value: new("-1")}, {Name: "retention.bytes", Value: new("-1")},
 	}}
-	records, err := c.createTopic(x, t, new(kmsg.CreateTopicsResponseTopic), newPlacer(c.opt.Rand, c.usableBrokers()), func() kafka.TopicID { return a.ID })
+	records, err := c.createTopic(x, topicrules.Rules{}, t, new(kmsg.CreateTopicsResponseTopic), newPlacer(c.opt.Rand, c.usableBrokers()), func() kafka.TopicID { return a.ID })
 	for _, record := range records {
 		if r, ok := record.Message.(*schema.PartitionRecord); ok {
 			r.LeaderEpoch, r.PartitionEpoch = int32(a.LeaderEpoch), int32(a.LeaderEpoch)

@@ -8,10 +8,12 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/positions"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
+	"github.com/highwater/highwater/internal/metadata/topicrules"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -43,6 +45,7 @@ func (c *Controller) CreateTopics(x Context, req *kmsg.CreateTopicsRequest) Resu
 	}
 	reported := make(map[string]bool)
 	var place *placer
+	rules := c.rulesFor(&x, extension.CreatesRestored, &req.UnknownTags)
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		out := kmsg.NewCreateTopicsResponseTopic()
@@ -64,7 +67,7 @@ func (c *Controller) CreateTopics(x Context, req *kmsg.CreateTopicsRequest) Resu
 				place = newPlacer(c.opt.Rand, c.usableBrokers())
 			}
 			var add []Record
-			if add, err = c.createTopic(&x, t, &out, place, c.randomID); err == nil {
+			if add, err = c.createTopic(&x, rules, t, &out, place, c.randomID); err == nil {
 				records = append(records, add...)
 			}
 			place = nil // Kafka uses a new placer for each topic
@@ -96,7 +99,7 @@ func together(req kmsg.Request, records []Record, resp kmsg.Response, validateOn
 // (MaxRecords) or by size.
 var ErrTooLarge = kerr.PolicyViolation.With("Unable to perform excessively large batch operation.")
 
-func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, place *placer, newID func() kafka.TopicID) ([]Record, error) {
+func (c *Controller) createTopic(x *Context, rules topicrules.Rules, t *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, place *placer, newID func() kafka.TopicID) ([]Record, error) {
 	if err := c.names.checkNew(c.Image(), t.Topic); err != nil {
 		return nil, err
 	}
@@ -113,8 +116,13 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 	} else {
 		records, err = c.placedPartitions(records, id, t, place)
 	}
+	if err != nil {
+		return nil, err
+	}
+	partitions, factor := len(records)-n, len(records[n].Message.(*schema.PartitionRecord).Replicas)
+	err = c.checkNewTopic(rules, t.Topic, configs, partitions, factor)
 	if err == nil && !kafka.IsInternalTopic(t.Topic) { // all clients depend on the internal topics
-		err = x.admit(len(records) - n)
+		err = x.admit(partitions)
 	}
 	if err != nil {
 		return nil, err
@@ -124,8 +132,7 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 		out.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 		return records, nil
 	}
-	out.NumPartitions = int32(len(records) - n)
-	out.ReplicationFactor = int16(len(records[n].Message.(*schema.PartitionRecord).Replicas))
+	out.NumPartitions, out.ReplicationFactor = int32(partitions), int16(factor)
 	if c.topicDefaults == nil {
 		c.topicDefaults = c.layers().ResolveAll()
 	}
@@ -410,7 +417,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 	}
 	var records []Record
 	reported := make(map[string]bool)
-	facts := positions.NewWriter(c.Image(), x.Now)
+	facts, rules := positions.NewWriter(c.Image(), x.Now), c.topicRules()
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()
@@ -427,7 +434,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 			err = kerr.TopicAuthorizationFailed
 		default:
 			var add []Record
-			if add, err = c.createPartitions(&x, t); err == nil {
+			if add, err = c.createPartitions(&x, rules, t); err == nil {
 				records = append(records, add...)
 				m := c.Image().Topic(t.Topic)
 				facts.Addition(m.ID, int32(m.Len()))
@@ -449,7 +456,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 	return res
 }
 
-func (c *Controller) createPartitions(x *Context, t *kmsg.CreatePartitionsRequestTopic) ([]Record, error) {
+func (c *Controller) createPartitions(x *Context, rules topicrules.Rules, t *kmsg.CreatePartitionsRequestTopic) ([]Record, error) {
 	m := c.Image().Topic(t.Topic)
 	if m == nil {
 		return nil, kerr.UnknownTopicOrPartition
@@ -472,14 +479,17 @@ func (c *Controller) createPartitions(x *Context, t *kmsg.CreatePartitionsReques
 	if t.Assignment != nil && len(t.Assignment) != n {
 		return nil, kerr.InvalidReplicaAssignment.With("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", n, len(t.Assignment))
 	}
-	if err := x.admit(n); err != nil {
-		return nil, err
-	}
 	p, ok := m.Partition(0)
 	if !ok {
 		return nil, kerr.UnknownServerError.With("Invalid state: topic %s appears to have no partitions.", t.Topic)
 	}
 	factor := len(p.Replicas)
+	if err := c.checkNewLayout(rules, m, int(t.Count), factor, factor); err != nil {
+		return nil, err
+	}
+	if err := x.admit(n); err != nil {
+		return nil, err
+	}
 	var records []Record
 	if t.Assignment == nil {
 		place := newPlacer(c.opt.Rand, c.usableBrokers())

@@ -29,6 +29,8 @@ var (
 	DamagedReplicas = field("BrokerHeartbeat", 18530)
 	NearlyFull      = field("BrokerHeartbeat", 18550)
 	GiveUpCopies    = field("UnregisterBroker", 18519)
+	CreatesRestored = field("CreateTopics", 18519)
+	AltersRestored  = field("IncrementalAlterConfigs", 18519)
 	CleanStopExcept = field("BrokerRegistration", 18519)
 	CrashExcept     = field("BrokerRegistration", 18520)
 	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)

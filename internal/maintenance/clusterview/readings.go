@@ -79,7 +79,7 @@ const topicsPerRequest = 5000
 // between brokers, and any of them may be the next leader.
 func (s Reader) readConfigs(v *View, readings []reading) error {
 	v.Configs = map[string]map[string]string{}
-	keys := append([]string{minISRKey, uncleanKey, flushKey, "cleanup.policy", client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
+	keys := append([]string{minISRKey, uncleanKey, flushKey, "cleanup.policy", "retention.ms", client.LeaderReplicas, client.FollowerReplicas}, v.tierKeys()...)
 	minISRs, readingOf := map[string][]kafka.MinISR{}, map[kafka.BrokerID]int{}
 	var previous map[string]string
 	for i, r := range readings {

@@ -38,7 +38,7 @@ func (v *View) tierKeys() []string {
 		return []string{"remote.storage.enable"}
 	}
 	return []string{"remote.storage.enable", "remote.log.copy.disable", "remote.copy.lag.ms", "remote.copy.lag.bytes",
-		"segment.bytes", "retention.ms", "retention.bytes", "cleanup.policy"}
+		"segment.bytes", "retention.bytes"}
 }
 
 func (v *View) hasCatalog() bool {

@@ -112,3 +112,14 @@ func TestBackupAndBundle(t *testing.T) {
 	c.page("operations/quorum/metadata-backup").Once("metadata-backup", vary(`\d{20}-\d{10}`), vary(`node-1-\S+`))
 	c.page("fix/bundle").Once("bundle", vary(`\d{8}-\d{6}`))
 }
+
+func TestTopicRules(t *testing.T) {
+	c := started(t, 3)
+	c.create("clicks", "1:2", "min.insync.replicas=2")
+	page := c.page("operations/security/topic-rules")
+	page.Once("min.replicas=3")
+	page.Await("doctor", shows("break.*clicks"))
+	page.Once("--create", fails, shows("against the rule"))
+	page.Once("exempt")
+	c.run("highwater topics --create --topic totals --replication-factor 2")
+}
