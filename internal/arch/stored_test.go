@@ -18,7 +18,7 @@ var notStored = []string{
 	// output, and the user's input
 	"cli", "config", "maintenance/clusterview", "maintenance/fsck", "maintenance/safety", "mirror.GroupMove",
 	"mirror.Missing", "mirror.Move", "mirror.OffsetMove", "mirror/mirrorloop.PartitionStatus",
-	"mirror/mirrorloop.Status", "node.Budget", "quota/budget", "objstore.Access", "zookeeper/rollback",
+	"mirror/mirrorloop.Status", "mirror/mirrorloop.OpenTransaction", "node.Budget", "quota/budget", "objstore.Access", "zookeeper/rollback",
 	"maintenance/preview",
 	// only sent
 	"observe", "insight/isrchanges", "insight/timeline", "insight/arrival", "insight/lag",

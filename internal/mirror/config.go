@@ -153,7 +153,10 @@ func (p pair) pattern(name string) pattern {
 	return compiled
 }
 
+func (p pair) topics() filter { return filter{p.pattern("topics"), p.pattern("topics.exclude")} }
+
 func (p pair) flow() *Flow {
+	opposite := pair{p.file, p.target, p.source}
 	f := &Flow{
 		Source: p.source, Target: p.target, Enabled: p.is("enabled", "true"),
 		Policy: Policy{
@@ -174,11 +177,12 @@ func (p pair) flow() *Flow {
 
 		sourceAlias:     cmp.Or(p.text("source.cluster.alias"), p.source),
 		targetAlias:     cmp.Or(p.text("target.cluster.alias"), p.target),
-		topics:          filter{p.pattern("topics"), p.pattern("topics.exclude")},
+		topics:          p.topics(),
 		groups:          filter{p.pattern("groups"), p.pattern("groups.exclude")},
 		selections:      splitList(p.text("topics")),
 		groupSelections: splitList(p.text("groups")),
-		returns:         pair{p.file, p.target, p.source}.is("enabled", "true"),
+		returns:         opposite.is("enabled", "true"),
+		returned:        opposite.topics(),
 		excludedConfigs: p.pattern("config.properties.exclude"),
 		sourceDefaults:  p.is("use.defaults.from", "source"),
 		copyHeartbeats:  p.is("heartbeats.replication.enabled", "true"),
@@ -261,6 +265,9 @@ func (p pair) clients(f *Flow) Clients {
 		Worker:      p.client(p.target, "worker"),
 		SyncWriter:  of("source", p.source, "producer"),
 		SyncReader:  of("source", p.source, "consumer"),
+	}
+	if _, given := c.Consumer[isolationKey]; !given { // Kafka's default would commit aborted records
+		c.Consumer[isolationKey] = Setting{p.source + ".consumer." + isolationKey, "read_committed"}
 	}
 	for _, name := range strings.Fields(tuning[""]) {
 		if s, ok := p.under(p.target + ".")[name]; ok {

@@ -145,7 +145,7 @@ func TestFindings(t *testing.T) {
 	f("consumer.isolation.level=read_committed", "mistake 5:…Write SOURCE.consumer.isolation.level.")
 	f("A->B.consumer.override.isolation.level=read_committed", "mistake 5:…Write SOURCE.consumer.isolation.level.")
 	f("A->B.producer.compression.type=lz4", "mistake 5:…Write TARGET.producer.compression.type.")
-	f("B.exactly.once.source.support=enabled", "mistake 5:…aborted records…Set A.consumer.isolation.level = read_committed")
+	f("B.exactly.once.source.support=enabled\nA.consumer.isolation.level=read_uncommitted", "mistake 5:…aborted records…Remove A.consumer.isolation.level.")
 	f("A->B.enabled=true", "mistake 5: A->B.enabled is also set in line 4.…")
 	f("B->A.enabled=true\nreplication.policy.class=IdentityReplicationPolicy", "mistake 6:…circles.…")
 	f("sync.group.offsets.enabled=true\nemit.checkpoints.enabled=false", "mistake 5:…without checkpoints.…")

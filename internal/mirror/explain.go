@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -326,10 +327,10 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 		p.note(config.LevelMistake, p.setting("groups").Key, excludedGroupFix, "%s leaves out the group %s, because groups.exclude matches it.", flow, group)
 	}
 	committedOnly := flow.ReadsCommitted()
-	isolation := "Set " + flow.Source + ".consumer.isolation.level = read_committed"
+	isolation := "Remove " + flow.Clients.Consumer[isolationKey].Key + "."
 	switch required := p.setting("exactly.once.support"); {
 	case strings.EqualFold(required.Value, "required") && !(flow.ExactlyOnce && committedOnly):
-		p.note(config.LevelError, required.Key, isolation+" and "+flow.Target+".exactly.once.source.support = enabled",
+		p.note(config.LevelError, required.Key, cmp.Or(unless(committedOnly, isolation), "Set "+flow.Target+".exactly.once.source.support = enabled"),
 			"%s is required, but %s doesn't copy exactly once.", required.Key, flow)
 	case flow.ExactlyOnce && !committedOnly:
 		p.note(config.LevelMistake, flow.Target+".exactly.once.source.support", isolation,
@@ -341,14 +342,18 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 				"The alias %s contains the separator %q, so copies would be copied back without end.", alias, flow.Policy.Separator)
 		}
 	}
-	if flow.Policy.Identity && opposite.Enabled && p.text("topics") == (pair{p.file, p.target, p.source}).text("topics") {
+	if flow.Policy.Identity && opposite.Enabled && p.sameAsOpposite("topics") && p.sameAsOpposite("topics.exclude") {
 		p.note(config.LevelMistake, p.setting("replication.policy.class").Key, "Give each flow topics of its own, or use the default policy.",
-			"Both directions copy the same topics under the same names, so records run in circles.")
+			"Both directions copy the same topics under the same names, so neither copies them. Their records would run in circles.")
 	}
 	if wanted := p.setting("sync.group.offsets.enabled"); strings.EqualFold(wanted.Value, "true") && flow.Checkpoints == 0 {
 		p.note(config.LevelMistake, wanted.Key, "Turn on emit.checkpoints.enabled and emit.offset-syncs.enabled.",
 			"%s has no effect in %s without checkpoints.", wanted.Key, flow)
 	}
+}
+
+func (p pair) sameAsOpposite(key string) bool {
+	return p.text(key) == pair{p.file, p.target, p.source}.text(key)
 }
 
 // checkReadiness lists what a flow needs so that consumers can continue after its source is lost.
@@ -357,8 +362,7 @@ func (p pair) checkReadiness(flow *Flow) {
 		p.report.Checklist = append(p.report.Checklist, config.CheckItem{OK: ok, Text: flow.String() + ": " + text, Fix: unless(ok, fix)})
 	}
 	item(flow.Checkpoints > 0, "the target has checkpoints of the groups", "Turn on emit.checkpoints.enabled and emit.offset-syncs.enabled.")
-	item(flow.ReadsCommitted(), "aborted records are not copied",
-		"Set "+flow.Source+".consumer.isolation.level = read_committed")
+	item(flow.ReadsCommitted(), "aborted records are not copied", "Remove "+flow.Clients.Consumer[isolationKey].Key+".")
 	item(flow.ReplicationFactor != 1 && flow.Topics.Positions.ReplicationFactor != 1 && flow.Topics.Checkpoints.ReplicationFactor != 1,
 		"copies, positions and checkpoints have several replicas",
 		"Set replication.factor, offset.storage.replication.factor and checkpoints.topic.replication.factor to 3.")

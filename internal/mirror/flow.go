@@ -57,6 +57,7 @@ type Flow struct {
 	selections      []string // the patterns in the key topics
 	groupSelections []string // and those in the key groups
 	returns         bool     // the flow in the other direction is enabled
+	returned        filter   // the topics of that flow
 	excludedConfigs pattern
 	sourceDefaults  bool // use.defaults.from=source
 	copyHeartbeats  bool
@@ -133,13 +134,21 @@ func (f *Flow) Copies(topic string) bool {
 	name, passed := f.Policy.Original(topic)
 	circle := slices.Contains(passed, f.targetAlias) || (!f.Policy.Identity && slices.Contains(passed, f.sourceAlias))
 	wanted := f.topics.passes(topic) || (f.copyHeartbeats && name == HeartbeatsTopic)
-	return wanted && !circle && !f.Policy.internal(topic)
+	return wanted && !circle && !f.comesBack(topic) && !f.Policy.internal(topic)
+}
+
+// comesBack reports whether the flow in the other direction would copy a topic's copy, because that
+// has the same name. Both flows then leave the topic out.
+func (f *Flow) comesBack(topic string) bool {
+	return f.returns && f.Policy.keepsName(topic) && f.returned.passes(topic)
 }
 
 // Follows reports whether the flow writes checkpoints for a group.
 func (f *Flow) Follows(group string) bool { return f.groups.passes(group) }
 
+const isolationKey = "isolation.level"
+
 // ReadsCommitted reports whether the flow leaves out the records of aborted transactions.
 func (f *Flow) ReadsCommitted() bool {
-	return f.Clients.Consumer["isolation.level"].Value == "read_committed"
+	return f.Clients.Consumer[isolationKey].Value == "read_committed"
 }

@@ -21,6 +21,13 @@ func TestFormats(t *testing.T) {
 			Decode:    func(b []byte) (Checkpoint, error) { return pin.OK(ParseCheckpoint(splitRecord(b))) },
 			NotStored: []string{".Written"},
 		}.Format(),
+		"followed configs": pin.Codec[[]string]{
+			Encode: func(keys []string) []byte { return joinRecord(FollowedRecord("A.t", keys)) },
+			Decode: func(b []byte) ([]string, error) {
+				_, keys, ok := ParseFollowed(splitRecord(b))
+				return pin.OK(keys, ok)
+			},
+		}.Format(),
 		"sync": pin.Codec[Sync]{
 			Encode: func(s Sync) []byte { return joinRecord(SyncRecord(kafka.TopicPartition{Topic: "t", Partition: 3}, s)) },
 			Decode: func(b []byte) (Sync, error) {

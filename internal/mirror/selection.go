@@ -31,6 +31,8 @@ func (f *Flow) leftOut(topic string) (why, fix string) {
 		return "topics.exclude matches it", "Change topics.exclude, or remove it from topics."
 	case f.Policy.internal(topic) || f.topics.exclude(topic) || (f.returns && slices.Contains(passed, f.targetAlias)):
 		return "", ""
+	case f.comesBack(topic):
+		return "both directions would copy it under the same name, so its records would run in circles", "Give each flow topics of its own."
 	}
 	return "its name has the alias of one of the two clusters, like a copy that runs in a circle",
 		"If it is no copy, run a second mirror for it, with other aliases. Exclude it in this file."

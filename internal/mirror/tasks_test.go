@@ -20,7 +20,7 @@ func TestFingerprint(t *testing.T) {
 	plain := flowOf(t).Fingerprint
 	equal(t, flowOf(t, "offset.lag.max=1", "topics = .* ,").Fingerprint, plain)
 	equal(t, configOf(t).Flow("B", "A").Fingerprint, "")
-	for _, line := range []string{"topics=t", "topics.exclude=t", identity, "B.exactly.once.source.support=enabled", "A.consumer.isolation.level=read_committed"} {
+	for _, line := range []string{"topics=t", "topics.exclude=t", identity, "B.exactly.once.source.support=enabled", "A.consumer.isolation.level=read_uncommitted"} {
 		if flowOf(t, line).Fingerprint == plain {
 			t.Errorf("%s doesn't change the fingerprint", line)
 		}

@@ -14,43 +14,13 @@ type NewTopic struct {
 	FactorKey string
 }
 
-// TopicConfig is one config of a topic, as DescribeConfigs returns it.
-type TopicConfig = kmsg.DescribeConfigsResponseResourceConfig
-
-// ConfigChange sets or deletes a config of a topic.
-type ConfigChange = kmsg.IncrementalAlterConfigsRequestResourceConfig
-
 // NewCopy returns the topic to create on the target for a topic of the source.
 func (f *Flow) NewCopy(topic string, partitions int32, configs []TopicConfig) NewTopic {
 	t := NewTopic{f.Remote(topic), partitions, f.ReplicationFactor, map[string]string{}, "replication.factor"}
-	for _, c := range f.ConfigChanges(configs, nil) {
+	for _, c := range f.PlanConfigs(configs, nil, nil).Changes {
 		t.Configs[c.Name] = *c.Value
 	}
 	return t
-}
-
-// ConfigChanges returns the changes that make the configs of a copy follow those of its source.
-// As in Kafka, it leaves a config alone that the source has from a broker's file.
-func (f *Flow) ConfigChanges(source, target []TopicConfig) (changes []ConfigChange) {
-	overrides := make(map[string]string)
-	for _, c := range target {
-		if c.Source == kmsg.ConfigSourceDynamicTopicConfig && c.Value != nil {
-			overrides[c.Name] = *c.Value
-		}
-	}
-	for _, c := range source {
-		if c.ReadOnly || c.IsSensitive || c.Source == kmsg.ConfigSourceStaticBrokerConfig || f.excludedConfigs(c.Name) {
-			continue
-		}
-		wanted := c.Value != nil && (c.Source != kmsg.ConfigSourceDefaultConfig || f.sourceDefaults)
-		switch value, set := overrides[c.Name]; {
-		case wanted && (!set || value != *c.Value):
-			changes = append(changes, ConfigChange{Name: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
-		case !wanted && set:
-			changes = append(changes, ConfigChange{Name: c.Name, Op: kmsg.IncrementalAlterConfigOpDelete})
-		}
-	}
-	return changes
 }
 
 // ACLs returns the ACLs that the target needs for those of the source. Only the mirror should write

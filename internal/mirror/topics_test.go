@@ -13,12 +13,13 @@ func TestConfigChanges(t *testing.T) {
 		return TopicConfig{Name: name, Value: &value, Source: from}
 	}
 	source := []TopicConfig{c("same", "1", own), c("changed", "2", own), c("new", "3", own), c("removed", "4", standard), c("default", "5", standard),
-		c("static", "6", kmsg.ConfigSourceStaticBrokerConfig), c("cluster", "7", kmsg.ConfigSourceDynamicDefaultBrokerConfig), c("min.insync.replicas", "8", own)}
-	target := []TopicConfig{c("same", "1", own), c("changed", "0", own), c("new", "3", standard), c("removed", "0", own), c("static", "0", own)}
+		c("static", "6", kmsg.ConfigSourceStaticBrokerConfig), c("cluster", "7", kmsg.ConfigSourceDynamicDefaultBrokerConfig), c("min.insync.replicas", "8", own),
+		c("purged", "9", kmsg.ConfigSourceStaticBrokerConfig)}
+	target := []TopicConfig{c("same", "1", own), c("changed", "0", own), c("new", "3", standard), c("removed", "0", own), c("static", "0", own), c("purged", "0", own)}
 	f := func(want string, lines ...string) {
 		t.Helper()
 		got := ""
-		for _, change := range flowOf(t, lines...).ConfigChanges(source, target) {
+		for _, change := range flowOf(t, lines...).PlanConfigs(source, target, []string{"purged"}).Changes {
 			got += " " + change.Name
 			if change.Op == kmsg.IncrementalAlterConfigOpSet {
 				got += "=" + *change.Value
@@ -26,9 +27,10 @@ func TestConfigChanges(t *testing.T) {
 		}
 		equal(t, got, want)
 	}
-	f(" changed=2 new=3 removed cluster=7")
-	f(" changed=2 new=3 removed=4 default=5 cluster=7", "A->B.use.defaults.from=source")
-	f(" new=3 removed min.insync.replicas=8", "config.properties.exclude=c.*")
+	f(" changed=2 new=3 removed cluster=7 purged")
+	f(" changed=2 new=3 removed=4 default=5 cluster=7 purged", "A->B.use.defaults.from=source")
+	f(" new=3 removed min.insync.replicas=8 purged", "config.properties.exclude=c.*")
+	equal(t, flowOf(t).PlanConfigs(source, target, []string{"gone", "purged"}).Followed, []string{"changed", "cluster", "new", "purged", "same"})
 	equal(t, flowOf(t).NewCopy("t", 3, source), NewTopic{"A.t", 3, 2, map[string]string{"same": "1", "changed": "2", "new": "3", "cluster": "7"}, "replication.factor"})
 }
 

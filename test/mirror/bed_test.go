@@ -33,8 +33,8 @@ func TestMain(m *testing.M) {
 type mode string
 
 const (
-	atLeastOnce mode = "at-least-once" // copies aborted records too, as Kafka does by default
-	exactlyOnce mode = "exactly-once"  // copies only committed records
+	atLeastOnce mode = "at-least-once"
+	exactlyOnce mode = "exactly-once"
 )
 
 func inBothModes(t *testing.T, test func(*testing.T, mode)) {
@@ -85,14 +85,15 @@ func bedOf(a, b *cluster, m mode, lines ...string) *bed {
 	file := []string{
 		"clusters=A,B", "A.bootstrap.servers=" + a.Servers(), "B.bootstrap.servers=" + b.Servers(),
 		"A->B.enabled=true", "sync.group.offsets.enabled=true", fmt.Sprint("offset.lag.max=", lagMax),
+		// These are only the defaults of our mirror.
+		"A.consumer.isolation.level=read_committed", "B.consumer.isolation.level=read_committed",
 	}
 	for _, prefix := range []string{"", "offset-syncs.topic.", "checkpoints.topic.", "heartbeats.topic.", "config.storage.", "offset.storage.", "status.storage."} {
 		file = append(file, fmt.Sprint(prefix, "replication.factor=", len(b.Nodes)))
 	}
 	if m == exactlyOnce {
 		file = append(file, "dedicated.mode.enable.internal.rest=true", "listeners=http://"+freeAddr(a.t),
-			"A.exactly.once.source.support=enabled", "A.consumer.isolation.level=read_committed",
-			"B.exactly.once.source.support=enabled", "B.consumer.isolation.level=read_committed")
+			"A.exactly.once.source.support=enabled", "B.exactly.once.source.support=enabled")
 	}
 	return &bed{t: a.t, a: a, b: b, mode: m, lines: slices.Concat(file, quick, lines)}
 }

@@ -27,7 +27,7 @@ type link struct {
 }
 
 func (b *bed) link(from *cluster, topic string, to *cluster, copyTopic string) *link {
-	return &link{t: b.t, mode: b.mode, source: newSide(from, topic, b.mode == exactlyOnce), copy: newSide(to, copyTopic, true)}
+	return &link{t: b.t, mode: b.mode, source: newSide(from, topic, true), copy: newSide(to, copyTopic, true)}
 }
 
 // side is a topic, as far as the test has read it.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -51,10 +52,15 @@ func newBed(t *testing.T, lines ...string) *bed { return newBedWith(t, nil, line
 
 // newBedWith gives the node B more settings.
 func newBedWith(t *testing.T, settings []string, lines ...string) *bed {
+	return newBedOf(t, nil, settings, lines...)
+}
+
+// newBedOf gives both nodes more settings.
+func newBedOf(t *testing.T, ofA, ofB []string, lines ...string) *bed {
 	t.Parallel()
 	ports, err := freeport.Find(1)
 	must.Succeed(t, err)
-	b := &bed{t: t, a: newSide(t), b: newSide(t, settings...), http: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
+	b := &bed{t: t, a: newSide(t, ofA...), b: newSide(t, ofB...), http: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
 	text := fmt.Sprintf("clusters=A,B\nA.bootstrap.servers=%s\nB.bootstrap.servers=%s\nA->B.enabled=true\nhighwater.http.listener=%s\n", b.a.Addr, b.b.Addr, b.http)
 	text += "emit.heartbeats.enabled=false\nemit.checkpoints.interval.seconds=1\nrefresh.topics.interval.seconds=1\nB.offset.flush.interval.ms=50\n"
 	text += "offset.storage.partitions=2\nstatus.storage.partitions=1\n"
@@ -63,6 +69,12 @@ func newBedWith(t *testing.T, settings []string, lines ...string) *bed {
 	}
 	b.file = tooltest.WriteIn(t, t.TempDir(), "mm2.properties", text+strings.Join(lines, "\n"))
 	return b
+}
+
+func (b *bed) removeLine(line string) {
+	text, err := os.ReadFile(b.file)
+	must.Succeed(b.t, err)
+	must.Succeed(b.t, os.WriteFile(b.file, bytes.ReplaceAll(text, []byte(line), nil), 0o600))
 }
 
 func (b *bed) Write(p []byte) (int, error) {

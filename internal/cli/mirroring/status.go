@@ -75,6 +75,10 @@ func (c *command) printStatus(all []mirrorloop.Status) {
 		}
 		slices.SortStableFunc(s.Partitions, func(a, b mirrorloop.PartitionStatus) int { return cmp.Compare(b.Delay, a.Delay) })
 		for _, p := range s.Partitions {
+			if p.Open != nil {
+				problems = append(problems, fmt.Sprintf("%s: %s-%d waits at offset %d for an open transaction of %s. If it stays open, run highwater doctor on %s.",
+					name, p.Topic, p.Partition, p.Open.Offset, p.Open.Producer(), s.Source))
+			}
 			if p.Remaining > 0 || c.Has(c.verbose) {
 				partitions = append(partitions, fmt.Sprintf("%s\t%s-%d\t%d\t%s", name, p.Topic, p.Partition, p.Remaining, delay(p.Delay)))
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -30,7 +29,7 @@ func (f *flow) jobs(t *turn) []job {
 	}
 	return []job{
 		{"write a heartbeat", f.Heartbeats, f.heartbeats(t)},
-		{"copy topic configs", f.SyncConfigs, f.syncConfigs},
+		{"copy topic configs", f.SyncConfigs, newConfigSync(f).run},
 		{"compare the file with the source", review, f.logOmissions()},
 		{"copy ACLs", f.SyncACLs, f.syncACLs()},
 		{"write checkpoints", min(f.Checkpoints, cmp.Or(f.SyncGroupOffsets, f.Checkpoints)), c.run},
@@ -64,50 +63,6 @@ func (f *flow) heartbeats(t *turn) func(context.Context) error {
 		return cmp.Or(f.writer.write(ctx, f.Topics.Positions.Name, f.HeartbeatPosition()),
 			f.writer.write(ctx, f.Topics.Status.Name, mirror.TopicStatus(mirror.HeartbeatConnector, t.Task, mirror.HeartbeatsTopic, time.Now())))
 	}
-}
-
-func (f *flow) syncConfigs(ctx context.Context) (all error) {
-	source, target, err := f.copiedTopics(ctx)
-	if err != nil {
-		return err
-	}
-	maps.DeleteFunc(source, func(name string, _ topicInfo) bool { return len(target[f.Remote(name)].leaders) == 0 })
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(source)), 200) {
-		all = errors.Join(all, f.syncSomeConfigs(ctx, names))
-	}
-	return all
-}
-
-func (f *flow) syncSomeConfigs(ctx context.Context, names []string) error {
-	var remotes []string
-	for _, name := range names {
-		remotes = append(remotes, f.Remote(name))
-	}
-	from, sourceErr := f.source.configs(ctx, names)
-	to, targetErr := f.target.configs(ctx, remotes)
-	all := errors.Join(sourceErr, targetErr)
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	for i, name := range names {
-		if changes := f.ConfigChanges(from[name], to[remotes[i]]); to[remotes[i]] != nil && changes != nil {
-			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
-				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: remotes[i], Configs: changes})
-		}
-	}
-	if len(req.Resources) == 0 {
-		return all
-	}
-	resp, err := req.RequestWith(ctx, f.target)
-	if err != nil {
-		return fmt.Errorf("change topic configs on %s: %w", f.Target, err)
-	}
-	for _, r := range resp.Resources {
-		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-			all = errors.Join(all, fmt.Errorf("change the configs of %s on %s: %w", r.ResourceName, f.Target, err))
-		} else {
-			f.log.Info("changed the configs of a copy", "topic", r.ResourceName)
-		}
-	}
-	return all
 }
 
 func (f *flow) syncACLs() func(context.Context) error {

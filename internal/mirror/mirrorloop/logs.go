@@ -233,7 +233,7 @@ func entryOf(r *kgo.Record) mirror.Entry {
 	for _, h := range r.Headers {
 		content = digest(digest(content, []byte(h.Key)), h.Value)
 	}
-	// A timestamp after 2262 overflows, and the producer rounds the result down.
+	// Existing copies may have a timestamp after 2262 in its overflowed form, and must still match.
 	return mirror.Entry{Offset: r.Offset, Epoch: r.LeaderEpoch, Producer: r.ProducerID, Key: key, Content: content, Size: recordSize(r),
 		Timestamp: time.Unix(0, r.Timestamp.UnixNano()).UnixMilli(), LogAppendTime: r.Attrs.TimestampType() != 0, Tombstone: r.Value == nil}
 }

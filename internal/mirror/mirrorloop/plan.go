@@ -150,9 +150,16 @@ func (f *flow) createCopies(ctx context.Context, names []string, source map[stri
 	// A copy without its source's retention and cleanup policy could lose records.
 	configs, err := f.source.configs(ctx, names)
 	var topics []mirror.NewTopic
+	var notes []mirror.Record
 	for _, name := range names {
 		if c, ok := configs[name]; ok {
-			topics = append(topics, f.NewCopy(name, int32(len(source[name].leaders)), c))
+			t := f.NewCopy(name, int32(len(source[name].leaders)), c)
+			topics, notes = append(topics, t), append(notes, mirror.FollowedRecord(t.Name, slices.Sorted(maps.Keys(t.Configs))))
+		}
+	}
+	if f.SyncConfigs > 0 {
+		if err := f.writer.write(ctx, f.Topics.Status.Name, notes...); err != nil {
+			return err
 		}
 	}
 	return errors.Join(f.createTopics(ctx, f.target, topics), err)

@@ -234,7 +234,7 @@ func (f *flow) watchLag(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	spans, err := f.source.spans(ctx, partitions, f.ReadsCommitted())
+	spans, err := f.source.spans(ctx, partitions, false) // an open transaction counts as lag
 	for tp, s := range spans {
 		f.stats.change(tp, func(p *partitionStats) {
 			p.end = s.end

@@ -1,6 +1,7 @@
 package mirrorloop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -42,6 +43,8 @@ type PartitionStatus struct {
 	Remaining int64 `json:"remaining"`
 	// Delay is the age in milliseconds of the first remaining record.
 	Delay int64 `json:"delayMs"`
+	// Open is set if nothing can be copied until a transaction ends. Remaining counts its records.
+	Open *OpenTransaction `json:"openTransaction,omitempty"`
 }
 
 // inspect returns a flow that is only asked, not run. The caller closes it.
@@ -99,31 +102,57 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 	for name, t := range topics {
 		partitions = append(partitions, t.partitions(name)...)
 	}
-	committed := f.ReadsCommitted()
-	spans, err := f.source.spans(ctx, partitions, committed)
+	return f.countRemaining(ctx, s, topics, partitions)
+}
+
+func (f *flow) countRemaining(ctx context.Context, s *Status, topics map[string]topicInfo, partitions []kafka.TopicPartition) error {
+	stable, err := f.source.spans(ctx, partitions, f.ReadsCommitted())
 	if err != nil {
 		return err
 	}
-	for tp, all := range spans {
+	ends, err := f.source.offsets(ctx, partitions, logEnd, false)
+	if err != nil {
+		return err
+	}
+	// A transaction only holds the copy up if the last stable offset is still the same.
+	stillStable, err := f.source.offsets(ctx, partitions, logEnd, f.ReadsCommitted())
+	if err != nil {
+		return err
+	}
+	ready, held := make(map[kafka.TopicPartition]span), make(map[kafka.TopicPartition]span)
+	for tp, all := range stable {
 		position, _, err := f.positions.of(tp)
 		if err != nil {
 			s.stop(err.Error())
 			s.Unreadable = true
 		}
-		spans[tp] = all.from(position.NextIn(topics[tp.Topic].id))
+		next := position.NextIn(topics[tp.Topic].id)
+		ready[tp] = all.from(next)
+		if ends[tp] > all.end && stillStable[tp] == all.end {
+			held[tp] = span{all.end, ends[tp]}.from(next)
+		}
 	}
-	counts, err := f.reader.count(ctx, spans, committed, 1)
+	counts, err := f.reader.count(ctx, ready, f.ReadsCommitted(), 1)
+	heldCounts, heldErr := f.reader.count(ctx, held, false, 1)
+	err = cmp.Or(err, heldErr)
 	if errors.Is(err, mirror.ErrDamaged) { // what wasn't read is counted in offsets
 		s.stop(err.Error())
 		s.Unreadable, err = true, nil
 	}
-	for _, tp := range client.SortedPartitions(counts) {
-		p := PartitionStatus{Topic: tp.Topic, Partition: tp.Partition, Remaining: counts[tp].records}
-		if first := counts[tp].first; first.UnixMilli() > 0 {
+	open := make(map[kafka.TopicPartition]*OpenTransaction)
+	for _, tp := range client.SortedPartitions(stable) {
+		p := PartitionStatus{Topic: tp.Topic, Partition: tp.Partition, Remaining: counts[tp].records + heldCounts[tp].records}
+		first := counts[tp].first
+		if counts[tp].records == 0 && p.Remaining > 0 {
+			p.Open = &OpenTransaction{Offset: stable[tp].end, ProducerID: -1}
+			open[tp], first = p.Open, heldCounts[tp].first
+		}
+		if first.UnixMilli() > 0 {
 			p.Delay = max(time.Since(first).Milliseconds(), 0)
 		}
 		s.Partitions, s.Remaining, s.Delay = append(s.Partitions, p), s.Remaining+p.Remaining, max(s.Delay, p.Delay)
 	}
+	f.source.nameTransactions(ctx, open)
 	return err
 }
 
