@@ -44,6 +44,9 @@ type Object struct {
 // ErrMissing means that the store has answered, and the object doesn't exist.
 var ErrMissing = errors.New("no such object")
 
+// ErrArchived is in a refusal if the object is in a storage class that can't be read at once.
+var ErrArchived = errors.New("the object is archived")
+
 // Bytes returns b as content for Put.
 func Bytes(b []byte) *io.SectionReader {
 	return io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))

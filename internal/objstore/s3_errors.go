@@ -97,6 +97,9 @@ func (s *S3) explain(op operation, err error) error {
 		return errShort
 	}
 	err = markIfFinal(err, fmt.Errorf("%s (HTTP %d): %w", e.Code, e.StatusCode, err))
+	if e.Code == "InvalidObjectState" {
+		return fmt.Errorf("%w: %w", ErrArchived, err)
+	}
 	if e.Code != minio.AccessDenied {
 		return err
 	}

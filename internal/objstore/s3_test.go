@@ -1,6 +1,7 @@
 package objstore
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -99,6 +100,19 @@ func TestS3Patience(t *testing.T) {
 	f(500, "InternalError", 5*time.Second, false)
 	f(403, "AccessDenied", time.Millisecond, false)
 	f(501, "NotImplemented", time.Millisecond, false)
+}
+
+func TestS3ArchivedObject(t *testing.T) {
+	for code, archived := range map[string]bool{"InvalidObjectState": true, "AccessDenied": false} {
+		s := withoutNetwork(t, func(*http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			refuse(w, http.StatusForbidden, code)
+			return w.Result(), nil
+		})
+		if err := s.Read(t.Context(), "a", 0, make([]byte, 1)); !errors.Is(err, ErrRefused) || errors.Is(err, ErrArchived) != archived {
+			t.Errorf("%s: %v", code, err)
+		}
+	}
 }
 
 func TestS3SlowCompletion(t *testing.T) {
