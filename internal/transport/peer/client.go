@@ -58,6 +58,11 @@ type Config struct {
 
 	Security Security
 
+	// Buffer returns the memory for a response of a size, or nil for new memory. It may be nil.
+	Buffer func(size int) []byte
+	// KeptRequestBytes is the size up to which a request's memory is used for the next; 0 = 64 KB.
+	KeptRequestBytes int
+
 	// Dial replaces the network in tests, or counts the connections.
 	Dial Dial
 }

@@ -207,7 +207,12 @@ func (c *connection) receive() (id int32, rest []byte, err error) {
 	if size < 4 || size > c.l.c.cfg.MaxResponseBytes {
 		return 0, nil, fmt.Errorf("response has %d bytes, but the maximum is %d", size, c.l.c.cfg.MaxResponseBytes)
 	}
-	rest = make([]byte, size-4)
+	if buffer := c.l.c.cfg.Buffer; buffer != nil {
+		rest = buffer(int(size - 4))
+	}
+	if rest == nil {
+		rest = make([]byte, size-4)
+	}
 	if _, err := io.ReadFull(c.in, rest); err != nil {
 		return 0, nil, err
 	}

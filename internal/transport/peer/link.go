@@ -321,7 +321,7 @@ func (l *link) write(conn *connection) error {
 	}
 	_, err := conn.nc.Write(out)
 	l.buf = out
-	if cap(out) > keptBuffer {
+	if cap(out) > max(keptBuffer, l.c.cfg.KeptRequestBytes) {
 		l.buf = nil
 	}
 	return err
