@@ -114,7 +114,7 @@ backup restore @empty --store file://{DIR}/store --yes --exclude-topics clicks -
 backup restore @main --store file://{DIR}/store --yes --topic orders --as copy --spool-dir {DIR}/spool --at {END} => Nothing was changed (--dry-run)
 backup restore @main --store file://{DIR}/store --yes --topic orders --as copy --dropped => dropped
 backup restore @main --store file://{DIR}/store --yes --topic orders --as copy --resume --point {POINT} => Nothing was changed (--dry-run)
-backup expire --store file://{DIR}/store --keep 0s --keep-hourly 0s --keep-daily 0s --skip-check => Would remove 1 point
+backup expire --store file://{DIR}/store --keep 0s --keep-hourly 0s --keep-daily 0s --give-up clicks --skip-check => Would remove 1 point
 backup upgrade --store file://{DIR}/store --yes => Nothing was changed (--dry-run)
 
 standby follow @spare --yes --force --source {PRIMARY} --address {SPARE} --poll-offsets => It is not possible

@@ -11,12 +11,14 @@ package sim
 //	B7: there is no warning and no lack without a cause
 //	B8: it names each log that doesn't continue the run's last point, and has the dropped copy
 //	B9: a partition that can't be read holds up no point, and the point names it
+//	B10: the last point that has a partition whole stays while all newer points lack it
 
 import (
 	"bytes"
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,6 +38,11 @@ type backupCheck struct {
 
 	points        map[string]*restoredPoint
 	expiredBefore time.Time
+
+	listed   []archive.Listed // at the last read
+	expiries int              // that are running
+	// seenByAll has the points that were listed before the first of them began.
+	seenByAll []archive.Listed
 }
 
 type restoredPoint struct {
@@ -98,6 +105,7 @@ func (s *backupScript) readPoints(again bool) {
 		stays := slices.ContainsFunc(listed, func(l archive.Listed) bool { return l.ID == id })
 		require(stays || s.points[id].Time.Before(s.expiredBefore), "B6: point %s has expired too early", id)
 	}
+	s.listed = listed
 	for _, l := range listed {
 		if first := s.points[l.ID]; first == nil {
 			s.points[l.ID] = readPoint(store, l.ID)
@@ -105,6 +113,48 @@ func (s *backupScript) readPoints(again bool) {
 			require(readPoint(store, l.ID).digest == first.digest, "B6: point %s has changed", l.ID)
 		}
 	}
+}
+
+func (s *backupScript) beginExpiry() {
+	s.readNew()
+	if s.expiries == 0 {
+		s.seenByAll = s.listed
+	}
+	s.expiries++
+}
+
+// endExpiry checks B10.
+func (s *backupScript) endExpiry() {
+	s.expiries--
+	s.readNew()
+	for _, gone := range s.seenByAll {
+		if slices.Contains(s.listed, gone) {
+			continue
+		}
+		p := s.points[gone.ID]
+		verdict := backup.Judge(&p.Summary)
+		for _, log := range p.Logs {
+			require(verdict.Lacks(log.Name()) || !s.allLaterLack(p, log), "B10: point %s had the last copy of %v", p.ID, log.Name())
+		}
+	}
+}
+
+// allLaterLack is false if the source has deleted the log's topic.
+func (s *backupScript) allLaterLack(p *restoredPoint, log backup.Log) bool {
+	for _, later := range s.points { // in any order
+		recreated := slices.ContainsFunc(later.Logs, func(l backup.Log) bool { return l.Topic == log.Topic && l.TopicID != log.TopicID })
+		if later != p && serialOf(later) >= serialOf(p) && (recreated || !backup.Judge(&later.Summary).Lacks(log.Name())) {
+			return false
+		}
+	}
+	return true
+}
+
+// serialOf adds the second part of a point's ID to its time.
+func serialOf(p *restoredPoint) int64 {
+	ahead, err := strconv.ParseInt(strings.Split(p.ID, "-")[1], 10, 64)
+	must(err)
+	return p.Time.UnixMilli() + ahead
 }
 
 func readPoint(store *archive.Store, id string) *restoredPoint {

@@ -18,7 +18,7 @@ func backupMutants(caughtBy mutantAdder) {
 	f("slow-pass", "B4: so does a slow first pass", partition, "return tooSlow && ", "return false && tooSlow && ")
 	f("fork", "B8: a point names a truncation", "backup/capture/dropped.go", "p.drop(backup.Forked)", "")
 	f("needed", "B6: a pack stays while a point needs it", needs, "n.needed[p.Name] = true", "")
-	f("needed-1", "B6: also in format 1", needs, "n.needed[x.Packs[number].Name] = true", "")
+	f("last-copy", "B10: the last copy of a partition stays", "backup/archive/expire_whole.go", "stays[c.ID] = true", "_ = c")
 	f("covered", "B6: a parent below the horizon says nothing about its child", needs, "case n.covered[s.Parent]:", "case true:")
 	f("order", "B4: a merge keeps the order of a log", "backup/archive/merge_plan.go", "return all[:first], all[last+1:]", "return all[last+1:], all[:first]")
 	f("running", "B6: the new objects of a run stay", expire, "base >= e.horizon ||", "(base >= e.horizon && k != packs) ||")

@@ -20,7 +20,7 @@ import (
 // TestBackup backs up the applications of TestCut, while the backup, its store and the brokers
 // fail, the cleaner works, and points expire. backup_check_test.go has the rules.
 func TestBackup(t *testing.T) {
-	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copies dropped", "points with merged layers", "points thinned out", "read all objects of a point through",
+	stats := sweep(t, 40, backUp, "backups killed", "commits undone", "commits completed", "points expired", "points behind", "copies dropped", "points with merged layers", "points thinned out", "last copies kept", "read all objects of a point through",
 		"copying a partition again", blackedOut, replayed)
 	if all, unchecked := stats["points"], stats["points that may be torn"]; all > 100 && unchecked > all/10 {
 		t.Errorf("%d of %d points say that they may be torn", unchecked, all)
@@ -31,6 +31,8 @@ const (
 	backupPrefix = "backups/"
 	// scratch has one replica. It is created again, goes offline, and loses its end.
 	scratch = "scratch"
+	// optional is left out by some runs.
+	optional = "optional"
 )
 
 var compactedTopics = []string{balances, table, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic}
@@ -49,7 +51,6 @@ type backupScript struct {
 	unreadable *unreadableBatch // may be nil
 
 	storeFails, crashes, slowRequests bool
-	format                            int // of the store, before any upgrade
 	fetchBytes                        int32
 	rivals                            bool // two runs and two expiries work at the same time
 	ending                            bool
@@ -87,10 +88,6 @@ func newBackupScript(w *World) *backupScript {
 	if d.oneIn(2) {
 		s.key = make([]byte, 32)
 	}
-	s.format = archive.NewestFormat
-	if d.oneIn(3) {
-		s.format = archive.FirstFormat
-	}
 	return s
 }
 
@@ -108,7 +105,6 @@ func (s *backupScript) script(more func(*backupScript)) {
 	more(s)
 	s.After(s.upTo(4*time.Second), func() { s.repeat(7*time.Second, s.strikeSource) })
 	s.repeat(10*time.Second, s.readListed)
-	s.After(s.upTo(8*time.Second), func() { s.repeat(40*time.Second, s.upgrade) })
 	s.sleep(11 * time.Second)
 
 	s.ending, s.paused = true, true
@@ -152,7 +148,7 @@ func (s *backupScript) startSource() {
 	for _, topic := range []string{ledger, kafka.TransactionStateTopic, kafka.ConsumerOffsetsTopic} {
 		require(g.createTopic(topic, coordinatorPartitions), "no topic")
 	}
-	for _, topic := range []string{balances, table, input, output} {
+	for _, topic := range []string{balances, table, input, output, optional} {
 		require(g.createTopic(topic, 1), "no topic")
 	}
 	for _, topic := range compactedTopics {
@@ -172,7 +168,7 @@ func (s *backupScript) startSource() {
 const tableKeys = 40
 
 func (s *backupScript) writeAny() {
-	s.writePlain([]string{table, input, scratch}[s.rand.IntN(3)], 1, s.oneIn(4))
+	s.writePlain([]string{table, input, scratch, optional}[s.rand.IntN(4)], 1, s.oneIn(4))
 }
 
 // writePlain sets or deletes some keys in a topic without transactions.
@@ -330,9 +326,12 @@ func (s *backupScript) run(once bool) error {
 		Store: p.store(), Network: p, Log: p, Run: p.name, Once: once, Interval: s.upTo(3 * time.Second), Patience: 2 * time.Second,
 		PackBytes: 1000 << s.rand.IntN(8), IndexSlices: 3 << s.rand.IntN(5), Full: !s.ending && s.oneIn(10),
 	}
-	o.NewFormat, o.CheckEvery = s.format, s.upTo(4*time.Second)
+	o.CheckEvery = s.upTo(4 * time.Second)
 	if s.unreadable != nil {
 		o.Patience = 5 * time.Second // like the default, long enough for a second pass over all partitions
+	}
+	if !s.ending && s.oneIn(4) {
+		o.Topics = func(topic string) bool { return topic != optional }
 	}
 	o.Parallelism = 1 + s.rand.IntN(4)
 	started := p.Now()
@@ -359,14 +358,6 @@ func (s *backupScript) run(once bool) error {
 	return err
 }
 
-// upgrade makes the runs drop their work, as a rival does.
-func (s *backupScript) upgrade() {
-	if s.format == archive.FirstFormat && s.rivals {
-		p := s.newProcess("upgrade")
-		_ = archive.Open(p.store(), s.east.c.id()).Upgrade(p.ctx) // it may be interrupted
-	}
-}
-
 func (s *backupScript) expire(keep time.Duration) {
 	p := s.newProcess("expire")
 	before := p.Now().Add(-keep)
@@ -374,10 +365,13 @@ func (s *backupScript) expire(keep time.Duration) {
 		s.expiredBefore = before
 	}
 	rule := archive.Keep{All: before}
-	if s.format == archive.NewestFormat && keep > 0 && !s.oneIn(4) {
+	if keep > 0 && !s.oneIn(4) {
 		rule.Daily = before.Add(-time.Hour)
 	}
+	s.beginExpiry()
 	done, err := archive.Open(p.store(), s.east.c.id()).Expire(p.ctx, rule, false)
+	s.endExpiry()
+	s.east.c.Stats["last copies kept"] += len(done.LastCopies)
 	if err == nil && len(done.Kept) > 1 && done.Kept[0].Time.Before(before) && !rule.Daily.IsZero() {
 		s.east.c.Stats["points thinned out"]++
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// Release 0.5.0 and this one take turns in a store, until it is upgraded.
+// This release only reads and expires a store of release 0.5.0, until it is upgraded.
 func TestBackupFormats(t *testing.T) {
 	t.Parallel()
 	released, err := peer.Released("418fc58d")
@@ -26,18 +26,17 @@ func TestBackupFormats(t *testing.T) {
 		}
 	}
 	c.create("t", 1)
-	c.create("gone", 1)
-	c.Produce("t", 0, "a")
-	old(once, "Point")
-	c.Produce("gone", 0, "a") // into a pack of its own
-	old(once, "Point")
-	c.Run("topics --delete --topic gone", 0)
+	for _, value := range []string{"a", "b", "c"} {
+		c.Produce("t", 0, value)
+		old(once, "Point")
+	}
+	for _, more := range []string{"", " --full", " --dry-run"} {
+		peer.Run(t, "backup "+once+more, 2, "highwater backup upgrade", "space for a second copy: up to about")
+	}
+	peer.Run(t, "backup expire --keep 1ms"+store, 0, "Removed 2 points")
+	c.Run("backup restore --yes --topic t --as back"+store, 0, "Restored 3 records")
+	c.Run("topics --delete --topic back", 0)
 	c.Settle()
-	peer.Run(t, "backup "+once, 0, "Copied 0 B", "gone-0")
-	old("expire --keep 1ms"+store, "Removed 2 points")
-	c.Run("backup restore --yes --topic gone --dropped"+store, 0, "Restored 1 record")
-	c.Produce("t", 0, "b")
-	old(once, "Point")
 	old("verify"+store, "3 records")
 
 	peer.Run(t, "backup upgrade --yes"+store, 0, "Release 0.5.0 can't use the store")

@@ -12,8 +12,8 @@ import (
 )
 
 // TestBackups verifies and restores both points of the plain and the encrypted store that a release
-// has written. Topic t has the numbers 1 to 1000 in the first point, and 1 to 2000 in the second.
-// Topic txn has 1 to 100, and group g stands at 400.
+// has written, and expires the first. Topic t has the numbers 1 to 1000 in the first point, and 1
+// to 2000 in the second. Topic txn has 1 to 100, and group g stands at 400.
 func TestBackups(t *testing.T) {
 	for _, commit := range []string{"418fc58d", "ce789e0d"} {
 		dir := fixture.Unpack(t, "highwater-"+commit+"-backup")
@@ -34,6 +34,9 @@ func TestBackups(t *testing.T) {
 					n.expectNumbers(t, "t", 0, 1000*(i+1))
 					n.expectNumbers(t, "txn", afterAborted, 100)
 					n.expectGroup(t)
+				}
+				if out := backupTool(t, "expire --keep 0s"+store) + backupTool(t, "verify --point "+points[1]+store); !strings.Contains(out, "Removed 1 point") {
+					t.Error(out)
 				}
 			})
 		}

@@ -77,7 +77,7 @@ func (m *memory) List(_ context.Context, prefix string, each func(objstore.Objec
 
 // newAgedStore has the product's sizes.
 func newAgedStore(b *testing.B, bucket objstore.Bucket, prefix string) *testStore {
-	s := newTestStore(b, NewestFormat, nil)
+	s := newTestStore(b, nil)
 	s.o.Bucket, s.o.Prefix, s.batches, s.w = bucket, prefix, nil, s.NewWriter(b.Context(), "01")
 	s.epoch = 0
 	_, err := s.w.Resume(slog.Default())

@@ -23,6 +23,7 @@ type Checker struct {
 	damaged    map[string]error // packs
 	badLists   map[string]error
 	oldestPack string // that the last survey has needed
+	refusals   int    // of that pack, in a row
 }
 
 // NewChecker returns the Checker of a run.
@@ -60,16 +61,16 @@ func (k *Checker) TakeSuspicion() (suspects bool) {
 // raises no suspicion, because a survey may take long.
 func (k *Checker) Probe(ctx context.Context, w *Writer) (lostState error) {
 	var paths []string
+	var oldestPack string
 	if w.parent != "" {
 		paths = append(paths, k.s.path(states, w.parent))
 	}
 	if n := len(w.layers); n > 0 && w.uploads.Wait() == nil {
 		paths = append(paths, k.s.path(indexes, w.layers[0].Name), k.s.path(indexes, w.layers[n-1].Name))
-		k.locked(func() {
-			if k.oldestPack != "" {
-				paths = append(paths, k.s.path(packs, k.oldestPack))
-			}
-		})
+		k.locked(func() { oldestPack = k.oldestPack })
+	}
+	if oldestPack != "" {
+		paths = append(paths, k.s.path(packs, oldestPack))
 	}
 	paths = slices.Compact(paths)
 	errs := make([]error, len(paths))
@@ -79,6 +80,9 @@ func (k *Checker) Probe(ctx context.Context, w *Writer) (lostState error) {
 	if slices.ContainsFunc(errs, IsLoss) {
 		k.suspect()
 	}
+	if oldestPack != "" {
+		k.noteProbe(oldestPack, errs[len(errs)-1], errs[0] == nil)
+	}
 	if w.parent == "" || !IsLoss(errs[0]) {
 		return nil
 	}
@@ -86,6 +90,22 @@ func (k *Checker) Probe(ctx context.Context, w *Writer) (lostState error) {
 		return nil
 	}
 	return k.s.about(states, w.parent, errs[0])
+}
+
+// noteProbe notes a pack that can't be read, because a survey only sees that it exists. A refusal
+// counts once it has lasted while the store gave out a newer object, as after the loss of a key.
+func (k *Checker) noteProbe(pack string, err error, storeWorks bool) {
+	const lasting = 3 // probes; a guess
+	var refusals int
+	k.locked(func() {
+		if storeWorks && errors.Is(err, objstore.ErrRefused) {
+			refusals = k.refusals + 1
+		}
+		k.refusals = refusals % lasting
+	})
+	if IsLoss(err) || refusals == lasting {
+		k.noteBad(pack, k.s.about(packs, pack, err))
+	}
 }
 
 // Findings is the result of a survey.
@@ -134,9 +154,6 @@ func (k *Checker) Survey(ctx context.Context, p *backup.Point) (*Findings, error
 // effort weighs requests by their price, and extents by the time to decode them. Those are guesses.
 func (v *survey) effort() int {
 	const namesPerRequest, extentsPerName = 80, 100
-	if v.point.Format != NewestFormat { // each second object may be an index
-		return len(v.sizes) + v.Objects/2*namesPerRequest
-	}
 	n := len(v.sizes)
 	for _, l := range v.point.Layers {
 		n += namesPerRequest + l.Extents/extentsPerName

@@ -232,7 +232,7 @@ func (s *Store) checkSize(p pack, sizes packSizes) error {
 }
 
 func (s *Store) compareSize(p pack, size int64) error {
-	if want := s.envelope(packs, p.Name, NewestFormat).storedSize(p.Size); size != want {
+	if want := s.envelope(packs, p.Name).storedSize(p.Size); size != want {
 		return fmt.Errorf("%w: it has %d bytes instead of %d", ErrDamaged, size, want)
 	}
 	return nil

@@ -25,13 +25,16 @@ import (
 // A point may stay below the horizon, although no run goes on from it. Expire marks it before it
 // stores the horizon. Another Expire may not want it, and then deletes its summary first.
 
-// Keep says which points stay. The newest always does.
+// Keep says which points stay. The newest always does. expire_whole.go has the rules.
 type Keep struct {
 	// All keeps the points from this time on.
 	All time.Time
-	// Hourly and Daily keep the first point of each hour and day from these times on, unless they
-	// are zero. They need format 2.
+	// Hourly and Daily keep a point of each hour and day from these times on, unless they are zero.
 	Hourly, Daily time.Time
+	// Marked keeps all points that an earlier expiry has kept below its horizon.
+	Marked bool
+	// GiveUp chooses the topics whose last copy may go. It may be nil.
+	GiveUp func(topic string) bool
 	// Unchecked lets points go although no batch of those that stay has been read. In format 2, it
 	// also goes on if some of their needs are unknown, and gives up old points without a state.
 	Unchecked bool
@@ -42,15 +45,13 @@ type Expiry struct {
 	Points, Kept []Listed
 	Objects      int
 	Bytes        int64
-	// Damaged names the hourly and daily points beside which another point stays, with the causes.
+	LastCopies   []LastCopy // among Kept
+	// Damaged names the old points beside which another point stays, with the causes.
 	Damaged []error
 }
 
 // keptHorizons lets a listing find one horizon or origin, even if it misses a new one.
 const keptHorizons = 10
-
-// ErrFirstFormat is the error for a Keep that release 0.5.0 would ignore.
-var ErrFirstFormat = errors.New("only a store of format 2 can thin its points out; see highwater backup upgrade")
 
 // Expire removes points, and the objects that only they need. It also finishes an earlier expiry.
 func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, error) {
@@ -68,15 +69,16 @@ func (s *Store) Expire(ctx context.Context, keep Keep, dryRun bool) (Expiry, err
 	if err != nil || len(live) == 0 {
 		return Expiry{}, err
 	}
-	if thins := !keep.Hourly.IsZero() || !keep.Daily.IsZero(); thins && !slices.Contains(ids[0], fenceID) {
-		return Expiry{}, ErrFirstFormat
-	}
-	e := &expiring{needs: newNeeds(ctx, s, max(stored, horizonFor(live, keep.All))), keep: keep, dryRun: dryRun}
 	thinned, err := s.thinned(ctx, stored, ids[0], marked)
 	if err != nil {
 		return Expiry{}, err
 	}
-	e.Points, e.Kept = keep.divide(append(thinned, live...), e.horizon)
+	all := slices.Concat(thinned, live)
+	redate(all, s.o.Runtime.Now())
+	e := &expiring{needs: newNeeds(ctx, s, max(stored, horizonFor(all[len(thinned):], keep.All))), keep: keep, dryRun: dryRun}
+	if err := e.divide(all, marked); err != nil {
+		return Expiry{}, err
+	}
 	if err := e.checkKept(stored); err != nil {
 		return Expiry{}, err
 	}
@@ -122,23 +124,6 @@ func (k Keep) samePeriod(first, later Listed) bool {
 		return within(time.Hour, k.Hourly)
 	}
 	return within(24*time.Hour, k.Daily)
-}
-
-// divide returns the points that go, and those that stay.
-func (k Keep) divide(all []Listed, horizon serial) (going, staying []Listed) {
-	var previous time.Time
-	for _, l := range all {
-		isFirst := func(of time.Duration, from time.Time) bool {
-			return !from.IsZero() && !l.Time.Before(from) && !l.Time.Truncate(of).Equal(previous.Truncate(of))
-		}
-		if l.serial >= horizon || isFirst(time.Hour, k.Hourly) || isFirst(24*time.Hour, k.Daily) {
-			staying = append(staying, l)
-		} else {
-			going = append(going, l)
-		}
-		previous = l.Time
-	}
-	return going, staying
 }
 
 // horizonFor returns the lowest horizon that removes the old points up to the first that stays.

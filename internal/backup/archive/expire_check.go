@@ -1,9 +1,12 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/highwater/highwater/internal/backup"
 )
 
 // A point only goes if one stays that is as good. To show that, Expire reads the packs of the point
@@ -23,6 +26,9 @@ func (e *expiring) checkKept(stored serial) error {
 	}
 	if err == nil && !e.keep.Unchecked {
 		err = e.checkThinned()
+	}
+	if err == nil && !e.keep.Unchecked {
+		err = e.checkLastCopies()
 	}
 	if err != nil {
 		return err
@@ -58,7 +64,8 @@ func (e *expiring) checkExistence(s *State) error {
 }
 
 // checkRecent compares the points that go with the oldest from the horizon on, or else with the
-// newest. It leaves out those before a point that an earlier expiry has thinned out and checked.
+// newest, if that lacks no more. It leaves out those before a point that an earlier expiry has
+// thinned out and checked.
 func (e *expiring) checkRecent(stored serial) error {
 	going := e.Points
 	for _, l := range e.Kept {
@@ -71,10 +78,29 @@ func (e *expiring) checkRecent(stored serial) error {
 	}
 	recent := e.Kept[slices.IndexFunc(e.Kept, func(l Listed) bool { return l.serial >= e.horizon }):]
 	err := e.compare(recent[0], going[0])
-	if IsLoss(err) && len(recent) > 1 {
-		return e.compare(recent[len(recent)-1], going[0])
+	if !IsLoss(err) || len(recent) == 1 {
+		return err
 	}
-	return err
+	newest := recent[len(recent)-1]
+	if worse, failure := e.lacksMore(newest, recent[0]); worse || failure != nil {
+		return cmp.Or(failure, err)
+	}
+	return e.compare(newest, going[0])
+}
+
+// lacksMore reports whether a point lacks a partition that another has whole. It is false if the
+// other can't be read, because the search for last copies has then passed over it.
+func (e *expiring) lacksMore(l, than Listed) (bool, error) {
+	s, err := e.s.Summary(e.ctx, l.ID)
+	if err != nil {
+		return false, err
+	}
+	other, err := e.s.Point(e.ctx, than.ID)
+	if err != nil {
+		return false, unlessLoss(err)
+	}
+	its, others := backup.Judge(s), backup.Judge(&other.Summary)
+	return slices.ContainsFunc(other.Logs, func(log backup.Log) bool { return its.Lacks(log.Name()) && !others.Lacks(log.Name()) }), nil
 }
 
 // checkThinned also keeps the last point of an hour or a day, if its first is damaged.
@@ -84,17 +110,21 @@ func (e *expiring) checkThinned() error {
 		if last < 0 {
 			continue
 		}
-		spare := e.Points[last]
-		err := e.compare(first, spare)
-		if err == nil {
-			continue
-		}
-		if !IsLoss(err) {
+		if err := e.spareIfDamaged(first, last); err != nil {
 			return err
 		}
-		e.keepSpare(last, fmt.Errorf("point %s stays too, because point %s is damaged: %w", spare.ID, first.ID, err))
 	}
 	return nil
+}
+
+// spareIfDamaged lets the going point with an index stay, if it may be better than a kept one.
+func (e *expiring) spareIfDamaged(kept Listed, i int) error {
+	spare := e.Points[i]
+	err := e.compare(kept, spare)
+	if IsLoss(err) {
+		e.keepSpare(i, fmt.Errorf("point %s stays too, because point %s is damaged: %w", spare.ID, kept.ID, err))
+	}
+	return unlessLoss(err)
 }
 
 // lastOfPeriod returns the index of the last going point of a kept one's hour or day, or -1.

@@ -28,7 +28,7 @@ func (s *testStore) onlyPackOf(id, other string) string {
 
 // Only the old points have the originals of a merged pack.
 func TestExpireReadsMergedPack(t *testing.T) {
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	var ids []string
 	for range fanOut + 1 {
 		ids = append(ids, s.addPoint(1, 10))
@@ -43,7 +43,7 @@ func TestExpireReadsMergedPack(t *testing.T) {
 
 // A long full copy has begun before the points that go, so its packs have an older base than they.
 func TestExpireReadsPacksOfLongFullCopy(t *testing.T) {
-	service, full := newTestStore(t, NewestFormat, nil), newTestStore(t, NewestFormat, nil)
+	service, full := newTestStore(t, nil), newTestStore(t, nil)
 	service.addPoint(1, 10)
 	full.Store, full.now = service.Store, service.now.Add(time.Hour)
 	full.w = service.NewWriter(t.Context(), "02")
@@ -61,7 +61,7 @@ func TestExpireReadsPacksOfLongFullCopy(t *testing.T) {
 
 // newThinnedStore has three points on each of three days. Each point has only its own records.
 func newThinnedStore(t *testing.T) (s *testStore, ids []string, keep Keep) {
-	s = newTestStore(t, NewestFormat, nil)
+	s = newTestStore(t, nil)
 	s.w.IndexSlices = 0 // no layer is merged
 	keep.Daily = s.now
 	for n := range 9 {
@@ -126,7 +126,7 @@ func TestPointWithoutStateIsGivenUpOnRequest(t *testing.T) {
 // The oldest daily point goes, and so do the points of yesterday.
 func TestDailyExpiryReadsOneDay(t *testing.T) {
 	const days, perDay = 30, 3
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	s.w.IndexSlices = 0
 	for day := range days {
 		for range perDay {

@@ -1,8 +1,6 @@
 package archive
 
 import (
-	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +10,7 @@ import (
 )
 
 func TestThinning(t *testing.T) {
-	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s, ctx := newTestStore(t, nil), t.Context()
 	for n := range 4 * 24 * 3 { // three points an hour
 		s.logs[0].Start = max(s.logs[0].End-5, 0)
 		s.addPoint(1, 10)
@@ -54,7 +52,7 @@ func (r *backwardRuntime) Go(f func()) (wait func()) {
 
 // The first expiry is done just before the second lists the horizons.
 func TestTwoExpiriesKeepThinnedPoint(t *testing.T) {
-	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s, ctx := newTestStore(t, nil), t.Context()
 	daily := s.addPoint(1, 10)
 	s.addPoint(1, 10)
 	s.addPoint(1, 10)
@@ -75,7 +73,7 @@ func TestTwoExpiriesKeepThinnedPoint(t *testing.T) {
 }
 
 func TestExpireReadsFewStates(t *testing.T) {
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	for range 200 {
 		s.addPoint(1, 10)
 	}
@@ -86,30 +84,4 @@ func TestExpireReadsFewStates(t *testing.T) {
 	if n > 4 {
 		t.Errorf("it has read %d states", n)
 	}
-}
-
-func TestUpgrade(t *testing.T) {
-	s, ctx := newTestStore(t, FirstFormat, nil), t.Context()
-	old := s.addPoint(2, 10)
-	if _, err := s.Expire(ctx, Keep{Daily: s.now}, false); !errors.Is(err, ErrFirstFormat) {
-		t.Error(err)
-	}
-	s.w.NewFormat = NewestFormat
-	if state, err := s.w.Resume(slog.Default()); err != nil || state.ID != old || s.w.format != FirstFormat {
-		t.Fatalf("unasked, it goes on in format %d: %v", s.w.format, err)
-	}
-	s.must(s.Upgrade(ctx))
-	if err := s.w.CommitPoint(new(State)); !errors.Is(err, errUpgraded) {
-		t.Error(err)
-	}
-	if state, err := s.w.Resume(slog.Default()); err != nil || state.Logs != nil {
-		t.Fatalf("it goes on from %+v, %v", state, err)
-	}
-	s.setLogs("a", "b")
-	clear(s.batches)
-	id := s.addPoint(3, 10)
-	_, err := s.Expire(ctx, Keep{All: s.now.Add(time.Hour), Daily: s.now.Add(-time.Hour)}, false)
-	s.must(err)
-	s.expectWhole(old)
-	s.expectWhole(id)
 }

@@ -20,6 +20,8 @@ const (
 	packs    kind = "packs"
 	horizons kind = "expired"
 	origins  kind = "full"
+
+	thinnings kind = "thinning"
 )
 
 // Release 0.5.0 takes fenceID for the newest point, and stops at its version. A run of that release

@@ -70,10 +70,6 @@ type Cursor struct {
 // Fingerprint identifies a batch at its offset. It is never 0.
 func Fingerprint(b record.Batch) uint32 { return max(uint32(b.Digest()), 1) }
 
-// droppedRenewal stops the renewal that repeats one of Point.Dropped. Release 0.5.0 doesn't know
-// that field, but keeps the objects of a renewal, and never continues one that has stopped.
-const droppedRenewal = "dropped"
-
 // Renewal is an unfinished copy.
 type Renewal struct {
 	backup.Log

@@ -20,7 +20,7 @@ func TestVersion2(t *testing.T) { readVersion(t, NewestFormat) }
 
 func readVersion(t *testing.T, format int) {
 	for prefix, key := range map[string][]byte{"plain/": nil, "encrypted/": testKey} {
-		s, dir := newTestStore(t, format, key), objstore.NewDir("testdata")
+		s, dir := newTestStore(t, key), objstore.NewDir("testdata")
 		s.o.Prefix = fmt.Sprint("v", format, "/", prefix)
 		if *rewrite && format == NewestFormat {
 			s.o.Bucket = dir
@@ -42,7 +42,7 @@ func readVersion(t *testing.T, format int) {
 
 // The stored lists and tables must keep rebuilding an index.
 func TestVersion2WithoutIndex(t *testing.T) {
-	s := newTestStore(t, NewestFormat, testKey)
+	s := newTestStore(t, testKey)
 	id := s.addPoint(2, 10)
 	s.o.Bucket, s.o.Prefix = withoutIndexes{objstore.NewDir("testdata")}, "v2/encrypted/"
 	if c := s.expectWhole(id); len(c.Flaws) != 1 {

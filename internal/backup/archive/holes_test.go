@@ -20,7 +20,7 @@ import (
 // that, and gives all batches but those in that object.
 func TestEachObjectIsLost(t *testing.T) {
 	for _, key := range [][]byte{nil, testKey} {
-		s, ctx := newTestStore(t, NewestFormat, key), t.Context()
+		s, ctx := newTestStore(t, key), t.Context()
 		s.w.PackBytes = 16 << 10
 		s.setLogs("a", "b", "c")
 		var ids []string
@@ -93,7 +93,7 @@ func (s *testStore) expectAllBut(id, object string, good []byte) (reported bool)
 
 // The second pack has the marker of an aborted transaction, and the last has the log's end.
 func TestHoleAbortsOpenTransaction(t *testing.T) {
-	eachFormat(t, func(t *testing.T, s *testStore) {
+	eachKey(t, func(t *testing.T, s *testStore) {
 		s.transact(7)
 		s.commit()
 		s.end(7, record.Abort)
@@ -128,7 +128,7 @@ func TestHoleAbortsOpenTransaction(t *testing.T) {
 // Without its index, a merged layer has the old packs' tables too. If one of its new packs is also
 // lost, those tables have batches that are older than the ones in the next new pack.
 func TestRebuiltLayerKeepsTheOrder(t *testing.T) {
-	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s, ctx := newTestStore(t, nil), t.Context()
 	s.w.PackBytes = 16 << 10
 	s.setLogs(strings.Split("abcdefghijklmnop", "")...)
 	for range fanOut {
@@ -160,7 +160,7 @@ func TestRebuiltLayerKeepsTheOrder(t *testing.T) {
 
 // The hole has one offset, with the abort marker of the last of three open transactions.
 func TestSmallHoleAbortsAllOpenTransactions(t *testing.T) {
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	s.setLogs("a")
 	for _, producer := range []kafka.ProducerID{7, 8, 9} {
 		s.transact(producer)
@@ -193,7 +193,7 @@ func TestSmallHoleAbortsAllOpenTransactions(t *testing.T) {
 
 // The cluster keeps what an interrupted read has sent, and with it the holes.
 func TestInterruptedReadKeepsItsHoles(t *testing.T) {
-	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s, ctx := newTestStore(t, nil), t.Context()
 	s.addPoint(1, 1)
 	p, err := s.Point(ctx, s.addPoint(1, 1))
 	s.must(err)

@@ -125,8 +125,8 @@ func (s *Store) putLayer(ctx context.Context, name string, l layer) error {
 		list.Packs[i].Extents = nil
 	}
 	var err error
-	wait := s.o.Runtime.Go(func() { err = s.putJSON(ctx, lists, name, NewestFormat, list) })
-	ofIndex := s.putJSON(ctx, indexes, name, NewestFormat, l)
+	wait := s.o.Runtime.Go(func() { err = s.putJSON(ctx, lists, name, list) })
+	ofIndex := s.putJSON(ctx, indexes, name, l)
 	wait()
 	return errors.Join(ofIndex, err)
 }

@@ -93,32 +93,3 @@ func (k *links) steps(ctx context.Context, f func(step) error) error {
 	}
 	return q.Wait()
 }
-
-// linker builds the indexes of format 1.
-type linker struct {
-	index  index
-	chains []*Chain // those of its entries
-}
-
-func (k *linker) add(p pack, parts []*part, rows []row) {
-	for i, r := range rows {
-		c := parts[i].chain
-		if c.entry == 0 {
-			k.index.Entries, k.chains = append(k.index.Entries, entry{Previous: c.Last, From: r.From}), append(k.chains, c)
-			c.entry = len(k.chains)
-		}
-		e := &k.index.Entries[c.entry-1]
-		e.Slices = append(e.Slices, slice{Pack: len(k.index.Packs), Position: r.Position, Size: r.Size, End: r.End})
-	}
-	k.index.Packs = append(k.index.Packs, p)
-}
-
-// takeIndex links the chains to the index, which gets a name, and begins the next one.
-func (k *linker) takeIndex(name string) index {
-	full := k.index
-	for i, c := range k.chains {
-		c.Last, c.entry = backup.Link{Index: name, Entry: i}, 0
-	}
-	*k = linker{}
-	return full
-}

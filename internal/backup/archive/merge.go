@@ -134,7 +134,7 @@ func (m *merger) writePack(name string, moves []move) (layerPack, error) {
 	if err := q.Wait(); err != nil {
 		return p, err
 	}
-	if err := m.s.put(m.ctx, packs, name, m.s.envelope(packs, name, NewestFormat).seal(nil, content)); err != nil {
+	if err := m.s.put(m.ctx, packs, name, m.s.envelope(packs, name).seal(nil, content)); err != nil {
 		return p, err
 	}
 	stored, err := m.s.readRange(m.ctx, p.pack, 0, p.Size, new([]byte))

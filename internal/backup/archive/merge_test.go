@@ -15,7 +15,7 @@ import (
 // Logs get batches of any size, lose their starts, and fork, while points expire.
 func TestMergeKeepsEachPoint(t *testing.T) {
 	for seed := range uint64(4) {
-		s, random := newTestStore(t, NewestFormat, nil), rand.New(rand.NewPCG(seed, 0))
+		s, random := newTestStore(t, nil), rand.New(rand.NewPCG(seed, 0))
 		s.w.PackBytes, s.w.IndexSlices = 4000<<seed, 10<<seed
 		s.setLogs("a", "b", "c", "d")
 		for n := range 150 {
@@ -66,7 +66,7 @@ func (s *testStore) countReadsOf(k kind, f func()) (n int) {
 
 // The quiet log shares each new pack with a busy one.
 func TestQuietLogNeedsFewRequests(t *testing.T) {
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	var id string
 	for range 300 {
 		s.write(0, 1)
@@ -87,7 +87,7 @@ func TestQuietLogNeedsFewRequests(t *testing.T) {
 
 // A merge finds a bad pack, and changes nothing. The survey then names the logs that need it.
 func TestMergeOfDamagedPack(t *testing.T) {
-	s, ctx := newTestStore(t, NewestFormat, nil), t.Context()
+	s, ctx := newTestStore(t, nil), t.Context()
 	s.w.IndexSlices = 0 // no layer is small enough
 	for range fanOut {
 		s.addPoint(1, 10)

@@ -223,7 +223,7 @@ func (r *reader) readPack(s step, buffer *[]byte) ([][]byte, error) {
 
 // readRange returns a part of a pack's content. It reuses buffer.
 func (s *Store) readRange(ctx context.Context, p pack, begin, end int64, buffer *[]byte) ([]byte, error) {
-	e, first := s.envelope(packs, p.Name, NewestFormat), begin/blockBytes
+	e, first := s.envelope(packs, p.Name), begin/blockBytes
 	size := min(e.position(end/blockBytes+1), e.storedSize(p.Size)) - e.position(first)
 	*buffer = slices.Grow((*buffer)[:0], int(size))[:size]
 	err := s.try(ctx, func() error { return s.o.Bucket.Read(ctx, s.o.Prefix+e.name, e.position(first), *buffer) })

@@ -199,8 +199,8 @@ func (s *Store) path(k kind, name string) string {
 	return string(k) + "/" + url.PathEscape(s.cluster) + "/" + name
 }
 
-func (s *Store) envelope(k kind, name string, version int) *envelope {
-	return newEnvelope(s.path(k, name), s.o.Key, version)
+func (s *Store) envelope(k kind, name string) *envelope {
+	return newEnvelope(s.path(k, name), s.o.Key, NewestFormat)
 }
 
 func (s *Store) parallelism() int { return cmp.Or(s.o.Parallelism, inFlight) }
@@ -213,8 +213,10 @@ func (s *Store) about(k kind, name string, err error) error {
 	return fmt.Errorf("object %s%s: %w", s.o.Prefix, s.path(k, name), err)
 }
 
-// IsLoss reports whether an error proves that an object is missing or damaged.
-func IsLoss(err error) bool { return errors.Is(err, objstore.ErrMissing) || errors.Is(err, ErrDamaged) }
+// IsLoss reports whether an error proves that an object is missing, damaged or archived.
+func IsLoss(err error) bool {
+	return errors.Is(err, objstore.ErrMissing) || errors.Is(err, ErrDamaged) || errors.Is(err, objstore.ErrArchived)
+}
 
 // try repeats a request that may succeed later.
 func (s *Store) try(ctx context.Context, request func() error) error {
@@ -283,12 +285,12 @@ func encodeJSON(v any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-func (s *Store) putJSON(ctx context.Context, k kind, name string, version int, v any) error {
+func (s *Store) putJSON(ctx context.Context, k kind, name string, v any) error {
 	b, err := encodeJSON(v)
 	if err != nil {
 		return s.about(k, name, err)
 	}
-	return s.put(ctx, k, name, s.envelope(k, name, version).seal(nil, b))
+	return s.put(ctx, k, name, s.envelope(k, name).seal(nil, b))
 }
 
 var decompressors = sync.Pool{New: func() any { return new(gzip.Reader) }}
@@ -300,7 +302,7 @@ func getJSON[T any](ctx context.Context, s *Store, k kind, name string) (*T, err
 		return err
 	})
 	if err == nil {
-		b, err = s.envelope(k, name, NewestFormat).open(b)
+		b, err = s.envelope(k, name).open(b)
 	}
 	if err != nil {
 		return nil, s.about(k, name, err)

@@ -33,26 +33,25 @@ type testStore struct {
 	now     time.Time
 	logs    []backup.Log
 	chains  []*Chain
+	lacks   []backup.Lack       // of its next points
 	batches map[string][][]byte // by topic and offset; nil keeps none
 	epoch   kafka.LeaderEpoch   // of its batches
 }
 
-func eachFormat(t *testing.T, test func(*testing.T, *testStore)) {
-	for _, format := range []int{FirstFormat, NewestFormat} {
-		for _, key := range [][]byte{nil, testKey} {
-			t.Run(fmt.Sprint("format ", format, ", key ", key != nil), func(t *testing.T) { test(t, newTestStore(t, format, key)) })
-		}
+func eachKey(t *testing.T, test func(*testing.T, *testStore)) {
+	for _, key := range [][]byte{nil, testKey} {
+		t.Run(fmt.Sprint("key ", key != nil), func(t *testing.T) { test(t, newTestStore(t, key)) })
 	}
 }
 
-func newTestStore(t testing.TB, format int, key []byte) *testStore {
+func newTestStore(t testing.TB, key []byte) *testStore {
 	s := &testStore{
 		Store: Open(Options{Bucket: new(objstoretest.Faulty), Prefix: "p/", Key: key, Runtime: serialRuntime{}}, "cluster"), t: t,
 		now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), batches: map[string][][]byte{}, epoch: kafka.NoLeaderEpoch,
 	}
 	s.setLogs("a", "b")
 	s.w, s.checker = s.NewWriter(t.Context(), "01"), s.NewChecker()
-	s.w.PackBytes, s.w.NewFormat = 4*blockBytes, format
+	s.w.PackBytes = 4 * blockBytes
 	s.resume()
 	return s
 }
@@ -110,10 +109,10 @@ func (s *testStore) commit() string { return s.commitWith(backup.Settings{}) }
 func (s *testStore) commitWith(settings backup.Settings) string {
 	s.w.Flush()
 	for i, c := range s.chains {
-		s.logs[i].Last, s.logs[i].Copy, s.logs[i].Earlier = c.Last, c.Copy, c.Earlier
+		s.logs[i].Copy, s.logs[i].Earlier = c.Copy, c.Earlier
 	}
 	s.now = s.now.Add(time.Minute)
-	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now}, Settings: settings, Logs: s.logs}, Cursors: make([]Cursor, len(s.logs))}
+	state := &State{Point: backup.Point{Summary: backup.Summary{Time: s.now, Lacks: s.lacks}, Settings: settings, Logs: s.logs}, Cursors: make([]Cursor, len(s.logs))}
 	s.must(s.w.CommitPoint(state))
 	for merged := true; merged; {
 		var err error
@@ -174,7 +173,7 @@ func (s *testStore) contents(id string, only func(*backup.Log) bool) (*Contents,
 }
 
 func TestReadOneLogFromAnyOffset(t *testing.T) {
-	eachFormat(t, func(t *testing.T, s *testStore) {
+	eachKey(t, func(t *testing.T, s *testStore) {
 		s.addPoint(5, 40_000)
 		c, err := s.contents(s.addPoint(5, 30_000), func(l *backup.Log) bool { return l.Topic == "b" })
 		s.must(err)
@@ -191,10 +190,9 @@ func TestReadOneLogFromAnyOffset(t *testing.T) {
 	})
 }
 
-func TestBadObjectIsNamed(t *testing.T) {
-	s, ctx := newTestStore(t, FirstFormat, nil), t.Context()
-	s.addPoint(2, 10)
-	id := s.addPoint(2, 10)
+func TestBadObjectOfFirstFormatIsNamed(t *testing.T) {
+	s, ids := newFirstFormatStore(t)
+	id, ctx := ids[1], t.Context()
 	check := func(key, fault string) {
 		c, err := s.contents(id, nil)
 		errs := []error{err}
@@ -215,7 +213,7 @@ func TestBadObjectIsNamed(t *testing.T) {
 				continue
 			}
 			good, _ := s.o.Bucket.ReadAll(ctx, key, maxJSON)
-			foreign, _ := s.o.Bucket.ReadAll(ctx, keys[1-i], maxJSON)
+			foreign, _ := s.o.Bucket.ReadAll(ctx, keys[(i+1)%len(keys)], maxJSON)
 			flipped := slices.Clone(good)
 			flipped[30] ^= 1
 			for fault, bad := range map[string][]byte{"foreign": foreign, "flipped": flipped, "short": good[:40], "empty": nil} {
@@ -229,7 +227,7 @@ func TestBadObjectIsNamed(t *testing.T) {
 	}
 }
 
-func TestExpireRemovesWhatNoPointNeeds(t *testing.T) { eachFormat(t, expireUnneeded) }
+func TestExpireRemovesWhatNoPointNeeds(t *testing.T) { eachKey(t, expireUnneeded) }
 
 func expireUnneeded(t *testing.T, s *testStore) {
 	ctx := t.Context()
@@ -241,7 +239,7 @@ func expireUnneeded(t *testing.T, s *testStore) {
 	before := s.keys(packs)
 	for _, dryRun := range []bool{true, false} {
 		e, err := s.Expire(ctx, Keep{All: s.now.Add(time.Hour)}, dryRun)
-		if err != nil || len(e.Points) != 2 || len(e.Kept) != 1 || e.Objects != map[int]int{FirstFormat: 6, NewestFormat: 5}[s.w.format] {
+		if err != nil || len(e.Points) != 2 || len(e.Kept) != 1 || e.Objects != 5 {
 			t.Fatalf("dry run %v: %+v, %v", dryRun, e, err)
 		}
 	}
@@ -255,7 +253,7 @@ func expireUnneeded(t *testing.T, s *testStore) {
 	}
 }
 
-func TestExpireKeepsTheLastGoodPoint(t *testing.T) { eachFormat(t, expireDamaged) }
+func TestExpireKeepsTheLastGoodPoint(t *testing.T) { eachKey(t, expireDamaged) }
 
 func expireDamaged(t *testing.T, s *testStore) {
 	ctx := t.Context()
@@ -278,7 +276,7 @@ func expireDamaged(t *testing.T, s *testStore) {
 }
 
 func TestClockGoesBack(t *testing.T) {
-	s := newTestStore(t, NewestFormat, nil)
+	s := newTestStore(t, nil)
 	s.addPoint(1, 10)
 	s.now = s.now.Add(-time.Hour)
 	id := s.addPoint(1, 10)
@@ -289,7 +287,7 @@ func TestClockGoesBack(t *testing.T) {
 }
 
 func TestOtherRunsGoOnFromFullCopy(t *testing.T) {
-	service, full := newTestStore(t, NewestFormat, nil), newTestStore(t, NewestFormat, nil)
+	service, full := newTestStore(t, nil), newTestStore(t, nil)
 	service.addPoint(1, 10)
 	full.w = service.NewWriter(t.Context(), "02")
 	_, err := full.w.Resume(slog.Default())

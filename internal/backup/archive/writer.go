@@ -18,13 +18,10 @@ import (
 type Writer struct {
 	// PackBytes and IndexSlices are the sizes at which a pack and an index are full.
 	PackBytes, IndexSlices int
-	// NewFormat is the format of a store that has no state yet.
-	NewFormat int
 
 	s       *Store
 	ctx     context.Context
 	run     string
-	format  int
 	fenced  bool   // the store has the objects of Upgrade
 	parent  string // the ID of the state that it goes on from, or "" if it uses none of its objects
 	base    serial
@@ -37,9 +34,7 @@ type Writer struct {
 	uploads *backup.Queue
 	spare   [][]byte // buffers of finished uploads
 
-	slices int    // in the open index
-	linker linker // in format 1
-	// These are for format 2.
+	slices int // in the open index
 	open   layer
 	layers []backup.Layer
 	copies int64
@@ -66,35 +61,32 @@ type part struct {
 
 // Chain is the stored copy of one log.
 type Chain struct {
-	// Last leads to all of its batches in format 1, after a Flush.
-	Last backup.Link
 	// Copy and Earlier are as in backup.Log. The first Append sets Copy.
 	Copy    int64
 	Earlier []backup.Stretch
 
 	id kafka.TopicIDPartition
 
-	lane  *lane // that has its last batches, or nil
-	entry int   // in the open index, plus one
+	lane *lane // that has its last batches, or nil
 }
 
 var (
 	errOvertaken = errors.New("the point that this run went on from has expired, so it goes on from the newest one")
 	errReplaced  = errors.New("another run has made a full copy, so this one goes on from that")
-	errUpgraded  = errors.New("the store has been upgraded, so this run copies everything again")
 )
 
 // NewWriter returns the Writer of a run. No other run may have its name, which is hexadecimal.
 func (s *Store) NewWriter(ctx context.Context, run string) *Writer {
-	return &Writer{PackBytes: 8 << 20, IndexSlices: 20_000, NewFormat: NewestFormat, s: s, ctx: ctx, run: run, uploads: backup.NewQueue(s.o.Runtime, inFlight)}
+	return &Writer{PackBytes: 8 << 20, IndexSlices: 20_000, s: s, ctx: ctx, run: run, uploads: backup.NewQueue(s.o.Runtime, inFlight)}
 }
 
 // Resume forgets all that wasn't committed. It returns the newest intact state, or an empty one.
+// It fails with a FirstFormatError for a store that has not been upgraded.
 func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	w.Close()
 	*w = Writer{
-		PackBytes: w.PackBytes, IndexSlices: w.IndexSlices, NewFormat: w.NewFormat, s: w.s, ctx: w.ctx, run: w.run,
-		format: w.format, origin: w.origin, issued: w.issued, objects: w.objects,
+		PackBytes: w.PackBytes, IndexSlices: w.IndexSlices, s: w.s, ctx: w.ctx, run: w.run,
+		origin: w.origin, issued: w.issued, objects: w.objects,
 		uploads: backup.NewQueue(w.s.o.Runtime, w.s.parallelism()), lanes: map[Lane]*lane{},
 	}
 	names, err := w.s.listAll(w.ctx, w.s.path(points, ""), w.s.path(progress, ""), w.s.path(horizons, ""))
@@ -108,19 +100,11 @@ func (w *Writer) Resume(log backup.Logger) (*State, error) {
 	horizon, hasFence := highest(names[2]), slices.Contains(names[0], fenceID)
 	all := listed(slices.Concat(names[0], names[1]), horizon, nil)
 	w.origin, w.fenced = max(w.origin, is.origin), is.fenced && hasFence // its own full copy may be unfinished
-	switch {
-	case is.fenced || hasFence:
-		w.format = NewestFormat
-	case all == nil:
-		w.format = cmp.Or(w.format, w.NewFormat)
-	default:
-		w.format = max(w.format, FirstFormat)
-	}
 	w.base = horizon
-	return w.adoptNewest(all, log)
+	return w.adoptNewest(all, is.fenced || hasFence, log)
 }
 
-func (w *Writer) adoptNewest(all []Listed, log backup.Logger) (*State, error) {
+func (w *Writer) adoptNewest(all []Listed, upgraded bool, log backup.Logger) (*State, error) {
 	var former *State
 	for _, l := range slices.Backward(all) {
 		w.issued = max(w.issued, l.serial)
@@ -130,14 +114,15 @@ func (w *Writer) adoptNewest(all []Listed, log backup.Logger) (*State, error) {
 			log.Warn("could not read the last point; going on from an earlier one", "error", err)
 		case err != nil:
 			return nil, err
-		case w.format == NewestFormat && state.Format != NewestFormat:
+		case state.Format != NewestFormat && !upgraded:
+			return nil, w.s.refuseFirstFormat(w.ctx)
+		case state.Format != NewestFormat:
 			log.Info("copying everything again, because the store has been upgraded")
 			w.base = l.serial
 			return &State{Former: state}, nil
 		case state.Origin >= w.origin:
-			w.format, w.origin, w.base, w.parent = max(w.format, state.Format), state.Origin, l.serial, l.ID
+			w.origin, w.base, w.parent = state.Origin, l.serial, l.ID
 			w.layers, w.copies = slices.Clone(state.Layers), state.Copies
-			state.Renewals = slices.DeleteFunc(state.Renewals, func(r Renewal) bool { return r.Stopped == droppedRenewal })
 			return state, nil
 		default:
 			former = cmp.Or(former, state)
@@ -162,7 +147,7 @@ func (w *Writer) Err() error { return cmp.Or(w.err, w.uploads.Err()) }
 // Append copies a batch to the end of a chain. from is where the chain has ended so far.
 func (w *Writer) Append(c *Chain, id kafka.TopicIDPartition, to Lane, from kafka.Offset, b record.Batch) {
 	c.id = id
-	if c.Copy == 0 && w.format == NewestFormat {
+	if c.Copy == 0 {
 		w.copies++
 		c.Copy = w.copies
 	}
@@ -204,14 +189,10 @@ func (w *Writer) upload(l *lane) {
 		rows, c.lane = append(rows, row{c.id.TopicID, c.id.Partition, extent{c.Copy, p.from, p.end, position, size - position}}), nil
 	}
 	name := w.nextName()
-	if w.format == FirstFormat {
-		w.linker.add(pack{name, size}, parts, rows)
-	} else {
-		entry, table := describePack(name, l.id, rows)
-		w.open.Packs, pieces = append(w.open.Packs, entry), append(pieces, table)
-	}
+	entry, table := describePack(name, l.id, rows)
+	w.open.Packs, pieces = append(w.open.Packs, entry), append(pieces, table)
 	w.slices += len(rows)
-	sealed := w.s.envelope(packs, name, w.format).seal(takeBuffer(&w.spare), pieces...)
+	sealed := w.s.envelope(packs, name).seal(takeBuffer(&w.spare), pieces...)
 	l.bytes = l.bytes[:0]
 	clear(l.parts)
 
@@ -248,18 +229,13 @@ func (w *Writer) uploadIndex() {
 	}
 	name := w.nextName()
 	var err error
-	if w.format == FirstFormat {
-		full := w.linker.takeIndex(name)
-		w.uploads.Add(func() { err = w.s.putJSON(w.ctx, indexes, name, FirstFormat, full) }, func() error { return err })
-	} else {
-		full := w.open
-		w.open, w.layers = layer{}, append(w.layers, backup.Layer{Name: name, Extents: w.slices})
-		w.uploads.Add(func() { err = w.s.putLayer(w.ctx, name, full) }, func() error { return err })
-	}
+	full := w.open
+	w.open, w.layers = layer{}, append(w.layers, backup.Layer{Name: name, Extents: w.slices})
+	w.uploads.Add(func() { err = w.s.putLayer(w.ctx, name, full) }, func() error { return err })
 	w.slices = 0
 }
 
-// Flush begins to store all batches, and sets the last link of each chain.
+// Flush begins to store all batches.
 func (w *Writer) Flush() {
 	for _, id := range slices.Sorted(maps.Keys(w.lanes)) {
 		w.upload(w.lanes[id])
@@ -281,9 +257,7 @@ func (w *Writer) CommitProgress(s *State) error {
 
 // Locate waits for the uploads, and lets a point find its batches. It must follow a Flush.
 func (w *Writer) Locate(p *backup.Point) error {
-	if w.format == NewestFormat {
-		p.Format, p.Parent, p.Layers = w.format, w.parent, slices.Clone(w.layers)
-	}
+	p.Format, p.Parent, p.Layers = NewestFormat, w.parent, slices.Clone(w.layers)
 	return cmp.Or(w.err, w.uploads.Wait())
 }
 
@@ -292,7 +266,7 @@ func (w *Writer) commit(as kind, s *State) error {
 	if err := w.Locate(&s.Point); err != nil {
 		return err
 	}
-	if w.format == NewestFormat && !w.fenced {
+	if !w.fenced {
 		if err := w.s.Upgrade(w.ctx); err != nil {
 			return err
 		}
@@ -300,27 +274,20 @@ func (w *Writer) commit(as kind, s *State) error {
 	s.Time = s.Time.UTC().Truncate(time.Millisecond)
 	w.issued = max(serial(s.Time.UnixMilli()), w.issued+1, w.base+1)
 	s.ID, s.Cluster, s.Origin, s.Copies = newID(s.Time, w.issued, w.run), cmp.Or(s.Cluster, w.s.cluster), w.origin, w.copies
-	if w.format == FirstFormat {
-		for _, log := range s.Dropped {
-			s.Renewals = slices.Insert(s.Renewals, 0, Renewal{log, Cursor{Stopped: droppedRenewal}})
-		}
-	}
-	if err := w.s.putJSON(w.ctx, states, s.ID, w.format, s); err != nil {
+	if err := w.s.putJSON(w.ctx, states, s.ID, s); err != nil {
 		return err
 	}
 	is, err := w.s.limits(w.ctx)
 	switch {
 	case err != nil:
 		return err
-	case is.fenced && w.format == FirstFormat:
-		return errUpgraded
 	case is.origin > w.origin:
 		return errReplaced
 	case is.horizon > w.base:
 		return errOvertaken
 	}
 	w.base, w.parent, w.fenced, w.spare = w.issued, s.ID, is.fenced, nil
-	if err := w.s.putJSON(w.ctx, as, s.ID, w.format, s.Summary); err != nil {
+	if err := w.s.putJSON(w.ctx, as, s.ID, s.Summary); err != nil {
 		return err
 	}
 	if as == points && w.origin > is.origin {

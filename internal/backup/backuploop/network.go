@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,8 +30,26 @@ type Network struct {
 	config peer.Config
 
 	mu     sync.Mutex
-	idle   map[peer.Endpoint][]*peer.Client // each has at most one connection
-	opened map[peer.Endpoint]int64          // connections
+	idle   map[peer.Endpoint][]*link // each has at most one connection
+	opened map[peer.Endpoint]int64   // connections
+}
+
+// link is a client that has one request at a time.
+type link struct {
+	*peer.Client
+	offered atomic.Pointer[[]byte] // for the response to that request
+}
+
+// buffer leaves small responses alone. Those of a login are kept for longer than a request.
+func (l *link) buffer(size int) []byte {
+	const small = 64 << 10
+	if size <= small {
+		return nil
+	}
+	if b := l.offered.Swap(nil); b != nil && size <= len(*b) {
+		return (*b)[:size:size]
+	}
+	return nil
 }
 
 // Login has a client's properties, and the login that they describe. Networks may share one.
@@ -54,28 +73,46 @@ func NewLogin(properties map[string]string, log *slog.Logger) (*Login, error) {
 // the length that a TLS alert seems to announce to a client without TLS.
 const maxResponse = 300 << 20
 
+// keptRequest is well above the megabyte at which a request of a restore is full.
+const keptRequest = 4 << 20
+
 // NewNetwork doesn't connect yet. The end of ctx fails all requests. An empty clientID stands for
 // the login's client.id, or else highwater-backup.
 func NewNetwork(ctx context.Context, login *Login, clientID string) *Network {
-	return &Network{ctx: ctx, idle: map[peer.Endpoint][]*peer.Client{}, opened: map[peer.Endpoint]int64{}, config: peer.Config{
+	return &Network{ctx: ctx, idle: map[peer.Endpoint][]*link{}, opened: map[peer.Endpoint]int64{}, config: peer.Config{
 		ClientID:         cmp.Or(clientID, login.conf.Get("client.id"), "highwater-backup"),
 		SoftwareVersion:  kafka.Release,
 		Security:         peer.Security{TLS: login.TLS, SASL: login.SASL},
 		ConnectTimeout:   max(0, login.conf.Duration("socket.connection.setup.timeout.ms")),
 		IdleTime:         max(0, login.conf.Duration("connections.max.idle.ms")),
 		MaxResponseBytes: maxResponse,
+		KeptRequestBytes: keptRequest,
 	}}
 }
 
 // Request implements backup.Network. It sets the version of req. The error for a login or a
 // certificate that was rejected matches describe.ErrDenied.
 func (n *Network) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	return n.RequestInto(nil, address, req, timeout)
+}
+
+// RequestInto is like Request, but reads a large response into a buffer, if it fits. Nothing writes
+// to the buffer after the call.
+func (n *Network) RequestInto(buffer []byte, address string, req kmsg.Request, timeout time.Duration) (_ kmsg.Response, failure error) {
 	to, err := peer.ParseEndpoint(address)
 	if err := cmp.Or(err, n.ctx.Err()); err != nil {
 		return nil, err
 	}
 	c := n.take(to)
-	defer n.giveBack(to, c)
+	c.offered.Store(&buffer)
+	defer func() {
+		c.offered.Store(nil)
+		if buffer != nil && failure != nil {
+			c.Close() // it may still be reading
+		} else {
+			n.giveBack(to, c)
+		}
+	}()
 
 	type result struct {
 		resp kmsg.Response
@@ -96,14 +133,15 @@ func (n *Network) Request(address string, req kmsg.Request, timeout time.Duratio
 }
 
 // take prefers the client that was used last, so that spare connections reach their idle time.
-func (n *Network) take(to peer.Endpoint) *peer.Client {
+func (n *Network) take(to peer.Endpoint) *link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	idle := n.idle[to]
 	if len(idle) == 0 {
-		config := n.config
-		config.Dial = n.countedDial(to)
-		return peer.New(config, slog.New(slog.DiscardHandler)) // the callers report failures
+		config, l := n.config, new(link)
+		config.Dial, config.Buffer = n.countedDial(to), l.buffer
+		l.Client = peer.New(config, slog.New(slog.DiscardHandler)) // the callers report failures
+		return l
 	}
 	n.idle[to] = idle[:len(idle)-1]
 	return idle[len(idle)-1]
@@ -128,7 +166,7 @@ func (n *Network) Connections(address string) int64 {
 	return n.opened[to]
 }
 
-func (n *Network) giveBack(to peer.Endpoint, c *peer.Client) {
+func (n *Network) giveBack(to peer.Endpoint, c *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.idle[to] = append(n.idle[to], c)

@@ -38,6 +38,8 @@ type checks struct {
 	scrub    *scrub // nil unless one has begun
 	scrubbed time.Time
 	scrubAt  time.Time // after a failure
+	// scrubFailure ends a single run, after its point.
+	scrubFailure error
 }
 
 // survey runs beside the copy, because it takes minutes in a large store.

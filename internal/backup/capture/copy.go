@@ -71,7 +71,7 @@ func newCopy(topic string, start kafka.Offset) *logCopy {
 
 func resumeCopy(l backup.Log, at archive.Cursor) *logCopy {
 	c := &logCopy{
-		Cursor: at, chain: &archive.Chain{Last: l.Last, Copy: l.Copy, Earlier: l.Earlier}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
+		Cursor: at, chain: &archive.Chain{Copy: l.Copy, Earlier: l.Earlier}, start: l.Start, end: l.End, lastEpoch: l.LastEpoch,
 		open: map[kafka.ProducerID]kafka.ProducerEpoch{}, matched: kafka.NoLeaderEpoch, saved: l.End - at.Unsaved,
 	}
 	for _, o := range l.Open {
@@ -133,7 +133,6 @@ func (c *logCopy) addDecisions(b record.Batch) (highest kafka.ProducerID) {
 func (c *logCopy) describe(p *partition) (backup.Log, archive.Cursor) {
 	l := backup.Log{Topic: p.topic, TopicID: p.id.TopicID, Partition: p.id.Partition, Start: c.start, End: c.end, LastEpoch: c.lastEpoch, Copy: c.chain.Copy}
 	if !c.empty() {
-		l.Last = c.chain.Last
 		l.Earlier = slices.DeleteFunc(slices.Clone(c.chain.Earlier), func(s backup.Stretch) bool { return s.End <= c.start })
 		for _, producer := range slices.Sorted(maps.Keys(c.open)) {
 			l.Open = append(l.Open, backup.Open{Producer: producer, Epoch: c.open[producer]})

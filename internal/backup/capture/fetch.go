@@ -60,6 +60,9 @@ func (r *runner) fetch(some []*partition, a *attempt) error {
 	landed := r.takeLanded()
 	for _, f := range landed {
 		d.takeResponse(f)
+		if f.buffer != nil {
+			r.buffers = append(r.buffers, f.buffer)
+		}
 	}
 	if err := r.writer.Err(); err != nil {
 		return err

@@ -22,6 +22,7 @@ type flight struct {
 	sent    time.Time
 	led     []*partition
 	asked   map[*partition]question
+	buffer  []byte // nil, or resp may point into it
 
 	wait func()
 	done atomic.Bool // after the results are set
@@ -46,12 +47,37 @@ func (d *round) launch(due []*partition) {
 			f.asked[p] = p.ask(d.copyToFetch(p))
 		}
 		req := d.request(f)
+		from := d.sourceFor(f)
 		f.wait = d.rt.Go(func() {
-			f.resp, f.err = request[*kmsg.FetchResponse](&d.source, f.broker.Address, req, requestTimeout)
+			f.resp, f.err = request[*kmsg.FetchResponse](from, f.broker.Address, req, requestTimeout)
 			f.done.Store(true)
 		})
 		d.flights = append(d.flights, f)
 	}
+}
+
+// sourceFor gives a flight a buffer, which fetch takes back. A new one for each response took 8 %
+// of the time of a copy.
+func (r *runner) sourceFor(f *flight) *source {
+	const headers = 128 * partitionsPerFetch // a larger response gets a buffer of its own
+	if r.o.RequestInto == nil {
+		return &r.source
+	}
+	if n := len(r.buffers); n > 0 {
+		f.buffer, r.buffers = r.buffers[n-1], r.buffers[:n-1]
+	} else {
+		f.buffer = make([]byte, responseBytes+headers)
+	}
+	return &source{net: bufferedNetwork{&r.o, f.buffer}}
+}
+
+type bufferedNetwork struct {
+	o      *Options
+	buffer []byte
+}
+
+func (n bufferedNetwork) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	return n.o.RequestInto(n.buffer, address, req, timeout)
 }
 
 // takeLanded waits for a response, and returns all that have come. It gives up after a while,

@@ -3,6 +3,7 @@ package capture
 import (
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // compareFormer precedes a full copy, which replaces all copies of a state. It returns the lacks
@@ -36,4 +37,20 @@ func (r *runner) compareFormer(former *archive.State) ([]backup.Lack, error) {
 		found.Notices[i].Text = droppedTexts[lack.Kind] + restoreEarlier
 	}
 	return found.Notices, nil
+}
+
+// keepUnreadable follows compareFormer. It gives the full copy an empty log for each partition that
+// the login may no longer read. The points then name it as behind, even if the source hides its
+// topic. Otherwise an expiry would take that topic for a deleted one.
+func (r *runner) keepUnreadable(empty *archive.State) {
+	for _, t := range r.chosen {
+		if !r.unreadable[t.Name] {
+			continue
+		}
+		empty.Catalog.Topics = append(empty.Catalog.Topics, t)
+		for n := range int32(len(t.Leaders)) {
+			log := backup.Log{Topic: t.Name, TopicID: t.ID, Partition: n, LastEpoch: kafka.NoLeaderEpoch}
+			empty.Logs, empty.Cursors = append(empty.Logs, log), append(empty.Cursors, archive.Cursor{})
+		}
+	}
 }

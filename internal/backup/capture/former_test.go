@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/objstore/objstoretest"
 	"github.com/highwater/highwater/internal/testkit/must"
 )
@@ -17,7 +19,7 @@ import (
 // storage class for archives fails those reads without proving a loss.
 func TestFullCopyReplacesUnreadablePacks(t *testing.T) {
 	f, ctx := newFixture(t), t.Context()
-	f.NewFormat, f.Store.Runtime = archive.FirstFormat, hurriedRuntime{f.Store.Runtime}
+	f.Store.Runtime = hurriedRuntime{f.Store.Runtime}
 	var cluster string
 	f.run(func(_ int, s *backup.Summary) bool {
 		cluster = s.Cluster
@@ -61,6 +63,36 @@ func TestFullCopyGoesOnWithoutOfflinePartition(t *testing.T) {
 	f.Network, f.Run, f.Full, f.Patience = offlineNetwork{f.Network}, "02", true, 300*time.Millisecond
 	f.run(func(_ int, s *backup.Summary) bool {
 		if len(s.Lacks) != 1 || s.Lacks[0].Kind != backup.Behind {
+			t.Errorf("the lacks are %v", s.Lacks)
+		}
+		return true
+	})
+}
+
+// hidingNetwork shows the topic output as a broker does to a login without any right on it.
+type hidingNetwork struct{ backup.Network }
+
+func (n hidingNetwork) Request(address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+	resp, err := n.Network.Request(address, req, timeout)
+	if m, ok := resp.(*kmsg.MetadataResponse); ok {
+		i := slices.IndexFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic != nil && *t.Topic == "output" })
+		switch {
+		case i < 0:
+		case req.(*kmsg.MetadataRequest).Topics == nil:
+			m.Topics = slices.Delete(m.Topics, i, i+1)
+		default:
+			m.Topics[i].ErrorCode = kerr.TopicAuthorizationFailed.Code
+		}
+	}
+	return resp, err
+}
+
+func TestFullCopyNamesHiddenTopic(t *testing.T) {
+	f := newFixture(t)
+	f.run(func(int, *backup.Summary) bool { return true })
+	f.Network, f.Run, f.Full = hidingNetwork{f.Network}, "02", true
+	f.run(func(_ int, s *backup.Summary) bool {
+		if backup.Judge(s).Count(backup.Behind) != 1 {
 			t.Errorf("the lacks are %v", s.Lacks)
 		}
 		return true

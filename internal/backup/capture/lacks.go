@@ -19,7 +19,6 @@ const (
 	deletedLogs      = "The source has deleted these partitions or their records, and perhaps later ones that were not copied. "
 	restoreDropped   = "This is the last point with the offsets that were copied. Restore them with --topic and --dropped."
 	restoreEarlier   = "Only earlier points have the offsets that were copied."
-	unreadableTopics = "These topics are missing. The login needs Read on them."
 	omittedTopics    = "These topics are left out by the choice of topics. Transactions that also wrote to them lack those records."
 	noDecisions      = "Transactions may be torn, because the backup can't read __transaction_state. The login needs Read on that topic."
 	polledOffsets    = "The groups' offsets may be older than the transactions that have committed them. The login needs Read on __consumer_offsets."
@@ -60,7 +59,7 @@ func (r *runner) lacksOfTopics() (all []backup.Lack, _ error) {
 			unreadable = append(unreadable, t.Name)
 		}
 	}
-	all = addLack(addLack(all, backup.Denied, unreadableTopics, unreadable), backup.Omitted, omittedTopics, omitted)
+	all = addLack(addLack(all, backup.Denied, backup.TopicsUnreadable, unreadable), backup.Omitted, omittedTopics, omitted)
 	if r.copiesTopic(kafka.TransactionStateTopic) {
 		return all, nil
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
+	"github.com/highwater/highwater/internal/backup/backuploop"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -22,4 +23,21 @@ func TestStartKeepsWhatNoPointHas(t *testing.T) {
 	f(200, 10, 0)
 	f(510, 10, 0)
 	f(511, 511, 1)
+}
+
+// The source's log starts at 50 when it first answers.
+func TestGapInNewPartition(t *testing.T) {
+	f := func(hasPoint bool, lacks []backup.Lack, want kafka.Offset) {
+		t.Helper()
+		r := &runner{hasPoint: hasPoint, verdict: backup.Judge(&backup.Summary{Lacks: lacks})}
+		r.rt = backuploop.NewRuntime(t.Context())
+		p := r.newPartition(kafka.TopicIDPartition{}, "a")
+		p.followStart(p.current, 50)
+		if p.skipped != [2]kafka.Offset{0, want} {
+			t.Errorf("with %v, %v it names %v", hasPoint, lacks, p.skipped)
+		}
+	}
+	f(true, nil, 50)
+	f(false, nil, 0)
+	f(true, []backup.Lack{{Kind: backup.Omitted, Names: []string{"a"}}}, 0)
 }

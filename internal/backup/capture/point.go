@@ -320,7 +320,7 @@ func (r *runner) commit(state *archive.State) error {
 	if err := r.writer.CommitPoint(state); err != nil {
 		return err
 	}
-	r.o.Full, r.hasPoint = false, true
+	r.o.Full, r.hasPoint, r.verdict = false, true, backup.Judge(&state.Summary)
 	r.skipped, r.dropped, r.deleted, r.notices, r.departed = nil, nil, nil, nil, nil
 	r.stored = state
 	r.reportUnread()

@@ -14,7 +14,7 @@ const rewindStates = 30
 
 // rewind begins the new copy of a forked log where an earlier state has ended before the fork. So
 // the promotion of a standby that was a little behind needs no full copy. Like any other copy, the
-// new one must prove that the source continues it. Format 1 has no parents to look back through.
+// new one must prove that the source continues it.
 func (r *runner) rewind() error {
 	forked := map[kafka.TopicIDPartition]*partition{}
 	for _, p := range r.partitions {

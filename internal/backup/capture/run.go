@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/backoff"
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
@@ -31,6 +33,9 @@ type Options struct {
 	Progress func(string) bool
 	// Connections counts the connections that Network has opened to an address. It may be nil.
 	Connections func(address string) int64
+	// RequestInto is like Network.Request, but the response may point into the buffer. It may be
+	// nil.
+	RequestInto func(buffer []byte, address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error)
 	// Parallelism is how many brokers are fetched from at a time. 0 means DefaultParallelism.
 	Parallelism int
 	// NeedsTopic refuses a point for which Topics has chosen none. It would displace the good ones.
@@ -45,7 +50,7 @@ type Options struct {
 	// CheckEvery is the time between two reads of all objects. 0 means never.
 	CheckEvery time.Duration
 	// These replace those of archive.Writer, unless they are 0.
-	PackBytes, IndexSlices, NewFormat int
+	PackBytes, IndexSlices int
 
 	// These may be nil. Resumed gets the store's newest point at the start, and Completed each new
 	// one. Copied gets the bytes of each round of fetches. Failed gets the errors that are retried.
@@ -73,12 +78,14 @@ type runner struct {
 	terms       map[string]int64 // as in archive.State
 	connections map[string]int64 // by address, when they were last counted
 	flights     []*flight
+	buffers     [][]byte // of the flights that have been taken
 
 	store    *archive.Store
 	writer   *archive.Writer
 	resumed  bool           // the copies are those of the writer
 	stored   *archive.State // the last point or the resumed state, until maintain has used it
 	hasPoint bool           // and have been in a point
+	verdict  backup.Verdict // on the last point
 	mergeAt  time.Time      // after a failure
 	checks
 
@@ -115,7 +122,6 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	r.writer.PackBytes, r.writer.IndexSlices = cmp.Or(o.PackBytes, r.writer.PackBytes), cmp.Or(o.IndexSlices, r.writer.IndexSlices)
-	r.writer.NewFormat = cmp.Or(o.NewFormat, r.writer.NewFormat)
 	defer r.writer.Close()
 	defer r.cancelChecks()
 	defer r.awaitFlights()
@@ -125,7 +131,7 @@ func Run(ctx context.Context, o Options) error {
 		began, err := r.cycle(due)
 		switch {
 		case err == nil && o.Once:
-			return nil
+			return r.scrubFailure
 		case err == nil:
 			failures, due = 0, began.Add(r.o.Interval)
 			continue
@@ -133,14 +139,18 @@ func Run(ctx context.Context, o Options) error {
 			continue
 		}
 		failures++
-		needsOperator := errors.Is(err, errNoTopic) || errors.Is(err, errOtherCluster) || errors.Is(err, archive.ErrKey) || errors.Is(err, objstore.ErrRefused)
-		if (needsOperator && due.IsZero()) || (o.Once && failures == failuresOfOnce) {
+		if (needsOperator(err) && due.IsZero()) || (o.Once && failures == failuresOfOnce) {
 			return err
 		}
 		r.resumed = r.resumed && r.writer.Err() == nil
 		r.pauseAfter(err, failures)
 	}
 	return ctx.Err()
+}
+
+func needsOperator(err error) bool {
+	_, isFirstFormat := errors.AsType[*archive.FirstFormatError](err)
+	return isFirstFormat || errors.Is(err, errNoTopic) || errors.Is(err, errOtherCluster) || errors.Is(err, archive.ErrKey) || errors.Is(err, objstore.ErrRefused)
 }
 
 // cycle copies until a point is due, and completes it. It returns when it has begun that.

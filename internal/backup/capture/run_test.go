@@ -222,3 +222,69 @@ func TestKnownLossOutlastsAFailedPoint(t *testing.T) {
 type hurriedRuntime struct{ backup.Runtime }
 
 func (r hurriedRuntime) Sleep(d time.Duration) { r.Runtime.Sleep(min(d, 10*time.Millisecond)) }
+
+func TestCheckFromTheFutureIsIgnored(t *testing.T) {
+	f := newFixture(t)
+	clock := &skippingRuntime{Runtime: f.Store.Runtime}
+	f.Store.Runtime, f.CheckEvery, f.Once = clock, time.Hour, true
+	var checked time.Time
+	f.Checked = func(at time.Time) { checked = at }
+	for i, ahead := range []time.Duration{0, 365 * 24 * time.Hour, 0} {
+		clock.ahead.Store(int64(ahead))
+		f.Run = fmt.Sprint("0", i)
+		must.Succeed(t, Run(t.Context(), f.Options))
+	}
+	if checked.IsZero() || backup.InFuture(checked, clock.Now()) {
+		t.Errorf("the last check is from %v", checked)
+	}
+}
+
+func TestFailedCheckFailsASingleRun(t *testing.T) {
+	f, failures := newFixture(t), 0
+	f.Store.Runtime, f.CheckEvery, f.Once = hurriedRuntime{f.Store.Runtime}, time.Hour, true
+	must.Succeed(t, Run(t.Context(), f.Options))
+	f.Store.Bucket.(*objstoretest.Faulty).Decide = func(op, key string) objstoretest.Fault {
+		if op == "read" && strings.HasPrefix(key, "packs/") {
+			return objstoretest.Fail
+		}
+		return objstoretest.None
+	}
+	f.Run, f.Failed = "02", func(error) { failures++ }
+	if err := Run(t.Context(), f.Options); !errors.Is(err, objstoretest.ErrInjected) || failures != 1 {
+		t.Errorf("got %v, and %d failures", err, failures)
+	}
+}
+
+// Each response is overwritten before its buffer is used again.
+func TestFetchesShareBuffers(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	c, err := kgo.NewClient(kgo.SeedBrokers(f.Bootstrap...), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	must.Succeed(t, err)
+	defer c.Close()
+	buffers, filled := map[*byte]bool{}, 0
+	f.RequestInto = func(buffer []byte, address string, req kmsg.Request, timeout time.Duration) (kmsg.Response, error) {
+		const probe = 100_000
+		clear(buffer)
+		resp, err := f.network.RequestInto(buffer, address, req, timeout)
+		buffers[&buffer[0]], filled = true, filled+int(buffer[probe]/'x')
+		return resp, err
+	}
+	f.run(func(n int, s *backup.Summary) bool {
+		if n < 3 {
+			must.Succeed(t, c.ProduceSync(ctx, &kgo.Record{Topic: "output", Value: []byte(strings.Repeat("x", 200_000))}).FirstErr())
+			return false
+		}
+		store := archive.Open(f.Store, s.Cluster)
+		p, err := store.Point(ctx, s.ID)
+		must.Succeed(t, err)
+		contents, err := store.Contents(ctx, p, nil)
+		must.Succeed(t, err)
+		if records, err := contents.Verify(ctx, nil); records != 5 || err != nil {
+			t.Errorf("the point has %d records: %v", records, err)
+		}
+		return true
+	})
+	if len(buffers) != 1 || filled < 2 {
+		t.Errorf("%d buffers have had %d large responses", len(buffers), filled)
+	}
+}

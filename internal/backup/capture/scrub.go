@@ -2,8 +2,10 @@ package capture
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
 )
 
@@ -21,6 +23,9 @@ type scrub struct {
 // most half of CheckEvery, if the store is fast enough. A single run doesn't pause.
 func (r *runner) beginScrub(s *archive.State) {
 	now, every := r.rt.Now(), r.o.CheckEvery
+	if backup.InFuture(r.scrubbed, now) { // the clock has been set back
+		r.scrubbed = time.Time{}
+	}
 	isPoint := !s.Began.IsZero()
 	if !isPoint || every == 0 || r.scrub != nil || now.Sub(r.scrubbed) < every || now.Before(r.scrubAt) {
 		return
@@ -52,6 +57,10 @@ func (r *runner) finishScrub() error {
 	r.scrub = nil
 	if k.err != nil {
 		r.o.Log.Warn("could not read all objects through", "point", k.point, "error", k.err)
+		if r.o.Failed != nil {
+			r.o.Failed(k.err)
+		}
+		r.scrubFailure = fmt.Errorf("the point is stored, but the check of the older objects has failed: %w", k.err)
 		r.scrubAt = r.rt.Now().Add(min(time.Hour, r.o.CheckEvery))
 		return r.ctx.Err()
 	}
@@ -61,7 +70,7 @@ func (r *runner) finishScrub() error {
 }
 
 func (r *runner) noteScrubbed(at time.Time) {
-	if at.After(r.scrubbed) {
+	if at.After(r.scrubbed) && !backup.InFuture(at, r.rt.Now()) {
 		r.scrubbed = at
 	}
 	if r.o.Checked != nil && !r.scrubbed.IsZero() {

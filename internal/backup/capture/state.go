@@ -32,9 +32,7 @@ func (r *runner) resume() (*archive.State, error) {
 			return nil, err
 		}
 		state.Former = nil
-	}
-	if err := r.store.FillLastBatches(r.ctx, state); err != nil {
-		return nil, err
+		r.keepUnreadable(state)
 	}
 	if err := r.adopt(state); err != nil {
 		return nil, err
@@ -53,11 +51,15 @@ func (r *runner) adopt(state *archive.State) error {
 		r.dropped, r.deleted = state.Dropped, state.Deleted
 	}
 	r.noteConfigs(&state.Catalog)
+	r.verdict = backup.Judge(&state.Summary)
 	r.partitions, r.byID = nil, map[kafka.TopicIDPartition]*partition{}
 	r.highestProducer, r.transactional, r.skipped = state.HighestProducer, state.Transactional, state.Skipped
 	r.lastOffset, r.chosen, r.hasPoint = state.MetadataOffset, state.Catalog.Topics, state.FollowsPoint || !state.Began.IsZero()
 	for i, log := range state.Logs {
 		p := &partition{id: idOf(&log), topic: log.Topic, current: resumeCopy(log, state.Cursors[i])}
+		if now := r.rt.Now(); backup.InFuture(time.UnixMilli(p.current.Began), now) { // it would never be renewed
+			p.current.Began = now.UnixMilli()
+		}
 		r.partitions, r.byID[p.id] = append(r.partitions, p), p
 	}
 	for _, renewal := range state.Renewals {
@@ -168,7 +170,7 @@ func (r *runner) choose(t describe.Topic, known map[kafka.TopicIDPartition]*part
 		id := kafka.TopicIDPartition{TopicID: t.ID, Partition: int32(n)}
 		p := known[id]
 		if p == nil {
-			p = &partition{id: id, current: newCopy(t.Name, 0)}
+			p = r.newPartition(id, t.Name)
 		}
 		if p.leader != leader {
 			p.due = time.Time{}
@@ -178,6 +180,16 @@ func (r *runner) choose(t describe.Topic, known map[kafka.TopicIDPartition]*part
 		t.Leaders[n].Epoch = max(leader.Epoch, p.current.lastEpoch)
 	}
 	r.chosen = append(r.chosen, t)
+}
+
+// newPartition begins the copy of a partition that was created after the last point at offset 0. So
+// a point names the records that the source deletes before it answers.
+func (r *runner) newPartition(id kafka.TopicIDPartition, topic string) *partition {
+	p := &partition{id: id, current: newCopy(topic, 0)}
+	if r.hasPoint && !r.verdict.LacksTopic(topic) {
+		p.current.Began = r.rt.Now().UnixMilli()
+	}
+	return p
 }
 
 // checkHistory refuses a view that doesn't follow the last one. A cluster that was formatted again

@@ -71,6 +71,9 @@ func Run(e *tool.Env) int {
 // report prints why a command has ended, and returns its exit status.
 func (c *command) report(err error) int {
 	status := tool.Exit(2)
+	if old, ok := errors.AsType[*archive.FirstFormatError](err); ok {
+		c.resume = spaceForUpgrade(old.Bytes)
+	}
 	switch {
 	case err == nil:
 		return 0

@@ -265,3 +265,20 @@ func TestMetricsOfAlertsExist(t *testing.T) {
 	body := s.awaitMetrics(`timestamp_seconds \d{10}\n.*points_total [1-9]`)
 	s.must(alerttest.Inputs(t, "backup-alerts.yaml").FindIn(string(body)))
 }
+
+func TestExpireKeepsWhatNewerPointsLack(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Create("b")
+	s := newSession(t, v.Addr)
+	s.expect("run B --once", 0, "2 topics")
+	s.expect("run B --once --topics a", 0, "not whole, with 0 partitions behind and 1 topic missing")
+	s.expect("list --json", 0, `"whole": true.*"whole": false`)
+	s.expect("list", 0, "not whole")
+	s.expect("restore B --topic a --as c --dry-run", 0, "not whole")
+	s.expect("expire --keep 0s", 0, "Removed 0 points.*newer points lack b-0.*--give-up")
+	s.expect("expire --keep 0s --keep-daily 1w", 0, "Removed 0 points")
+	s.expect("expire --keep 0s --give-up b", 0, "Removed 0 points.*each day stays for 7 days")
+	s.expect("expire --keep 0s --give-up b --keep-daily 0", 0, "Removed 1 point")
+}

@@ -35,6 +35,7 @@ type pointRow struct {
 	Cluster    string    `json:"cluster,omitempty"`
 	Topics     int       `json:"topics"`
 	Partitions int       `json:"partitions"`
+	Whole      bool      `json:"whole"`
 	Lacks      []lackRow `json:"lacks"`
 	Error      string    `json:"error,omitempty"`
 
@@ -108,6 +109,7 @@ func (c *command) readRows(points []archive.Listed, withNames bool) ([]pointRow,
 			return
 		}
 		r.Began, r.Cluster, r.Topics, r.Partitions = formatTime(s.Began), s.Cluster, s.Topics, s.Partitions
+		r.Whole = backup.Judge(s).Whole()
 		for _, l := range s.Lacks {
 			row := lackRow{Kind: l.Kind, Text: l.Text, Count: len(l.Names)}
 			if withNames {
@@ -158,6 +160,7 @@ func (c *command) printRows(rows []pointRow) error {
 	err := w.Flush()
 	if last != nil {
 		c.printLacks("The last of these points lacks:", last.Lacks)
+		c.printVerdict(last)
 	}
 	return err
 }

@@ -37,8 +37,9 @@ func newMetrics(interval time.Duration) *metrics {
 func (m *metrics) completed(s *backup.Summary) {
 	m.point.Store(s)
 	m.points.Add(1)
-	m.gaps.Add(int64(countLacks(s.Lacks, backup.Expired)))
-	m.forks.Add(int64(countLacks(s.Lacks, backup.Forked)))
+	verdict := backup.Judge(s)
+	m.gaps.Add(int64(verdict.Count(backup.Expired)))
+	m.forks.Add(int64(verdict.Count(backup.Forked)))
 }
 
 func parseListener(text string) (*config.HTTP, error) {
@@ -59,10 +60,10 @@ func (m *metrics) serve(listener config.HTTP, log *slog.Logger) (*observe.Server
 }
 
 func (m *metrics) write(_ context.Context, w *observe.Writer) {
-	var lacks []backup.Lack
+	var verdict backup.Verdict
 	timestamp, age := int64(0), time.Since(m.started)
 	if p := m.point.Load(); p != nil {
-		timestamp, age, lacks = p.Time.Unix(), time.Since(p.Time), p.Lacks
+		timestamp, age, verdict = p.Time.Unix(), time.Since(p.Time), backup.Judge(p)
 	}
 	w.Gauge("highwater_backup_last_point_timestamp_seconds", "Unix time of the newest point, or 0 if there is none.").Int(timestamp)
 	w.Gauge("highwater_backup_last_point_age_seconds", "Age of the newest point, or of this process if there is none.").Int(int64(age.Seconds()))
@@ -75,7 +76,7 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Gauge("highwater_backup_check_interval_seconds", "The intended time between two such checks, or 0 if there are none.").Float(m.checkEvery.Seconds())
 	family := w.Gauge("highwater_backup_lacks", "Partitions, topics or other things that the newest point lacks.")
 	for _, kind := range lackKinds {
-		family.Int(int64(countLacks(lacks, kind)), w.Label("kind", string(kind)))
+		family.Int(int64(verdict.Count(kind)), w.Label("kind", string(kind)))
 	}
 	w.Gauge("highwater_backup_lag_offsets", "Offsets that were left to copy after the last round of fetches.").Int(m.lag.Load())
 	w.Counter("highwater_backup_points_total", "Points that this process has completed.").Int(m.points.Load())
@@ -85,14 +86,4 @@ func (m *metrics) write(_ context.Context, w *observe.Writer) {
 	w.Counter("highwater_backup_lost_objects_total", "Objects that this process has found missing or damaged.").Int(m.lost.Load())
 	w.Counter("highwater_backup_errors_total", "Errors that this process has logged and retried.").Int(m.errors.Load())
 	w.Process(w.Beans("kafka.server", "KafkaServer"))
-}
-
-// countLacks counts the names in the lacks of a kind. A lack without names counts as one.
-func countLacks(lacks []backup.Lack, kind backup.LackKind) (n int) {
-	for _, l := range lacks {
-		if l.Kind == kind {
-			n += max(1, len(l.Names))
-		}
-	}
-	return n
 }

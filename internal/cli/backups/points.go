@@ -92,7 +92,16 @@ func (c *command) printPoint(s *backup.Summary) {
 	c.Env.Printf("Point %s of cluster %s\n", s.ID, s.Cluster)
 	c.Env.Printf("It is from %s, and has %s.\n", formatTime(s.Time), sizeOf(s))
 	c.printLacks("It lacks:", s.Lacks)
+	c.printVerdict(s)
 	c.Env.Flush()
+}
+
+// printVerdict prints nothing for a whole point.
+func (c *command) printVerdict(s *backup.Summary) {
+	if v := backup.Judge(s); !v.Whole() {
+		c.Env.Printf("The point is not whole, with %s behind and %s missing. Earlier points may have more of them.\n",
+			tool.Many(v.Count(backup.Behind), "partition"), tool.Many(v.MissingTopics(), "topic"))
+	}
 }
 
 func sizeOf(s *backup.Summary) string {

@@ -63,7 +63,7 @@ func runCommand(c *command) error {
 	log, o := r.log, &r.options
 	network := r.source.newNetwork("")
 	o.Store, o.Network, o.Connections, o.Bootstrap = store, network, network.Connections, r.source.bootstrap
-	o.Progress, o.Parallelism = r.progressTopics.match, c.parallelism
+	o.Progress, o.Parallelism, o.RequestInto = r.progressTopics.match, c.parallelism, network.RequestInto
 	o.Run, o.Log, o.Topics = hex.EncodeToString(id[:]), log, topicFilter(r.include, r.exclude)
 	o.NeedsTopic = len(r.include) > 0
 
@@ -257,7 +257,7 @@ func (r *running) judge(s *backup.Summary) error {
 		}
 	}
 	unwanted := func(l backup.Lack) bool { return l.Kind != backup.Omitted }
-	if s.Has(backup.Behind) {
+	if backup.Judge(s).Count(backup.Behind) > 0 {
 		problems = append(problems, "Some partitions are behind. Remove the cause, and run the backup again.")
 	} else if r.strict && slices.ContainsFunc(s.Lacks, unwanted) {
 		problems = append(problems, "The point is not complete (--strict).")

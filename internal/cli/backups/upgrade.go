@@ -3,9 +3,10 @@ package backups
 import (
 	"github.com/highwater/highwater/internal/backup/archive"
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
-const aboutUpgrade = `Gives a store of release 0.5.0 format 2. In it, a lost object costs only its own records, and small objects are merged.
+const aboutUpgrade = `Gives a store of release 0.5.0 format 2, which highwater backup run needs.
 
   highwater backup upgrade --store s3://backups/east
 
@@ -26,10 +27,14 @@ func upgradeCommand(c *command) error {
 		return err
 	}
 	if format == archive.FirstFormat {
+		bytes, err := c.store.RecordBytes(c.ctx)
+		if err != nil {
+			return err
+		}
 		c.section("The store has format 1. After the upgrade:", []string{
 			"Release 0.5.0 can't use the store: it refuses to back up to it, and to expire it. There is no way back.",
 			"The backup copies everything again, and completes no point until then.",
-			"The old points stay until they expire, so the store needs space for a second copy.",
+			spaceForUpgrade(bytes),
 		})
 	}
 	if c.Has(dryRun) {
@@ -45,4 +50,8 @@ func upgradeCommand(c *command) error {
 	}
 	c.Env.Println("The store has format 2.")
 	return nil
+}
+
+func spaceForUpgrade(bytes int64) string {
+	return "The old points stay until they expire, so the store needs space for a second copy: up to about " + clusterview.SizeText(bytes) + "."
 }
