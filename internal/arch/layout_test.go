@@ -46,7 +46,7 @@ const callTable = "internal/api/calls"
 
 // subjectOf returns the subject of a package below the module's root, or "" if it has none.
 func subjectOf(pkg string) string {
-	if pkg == "docs" { // it only has the manual's pages
+	if pkg == "docs" || pkg == "deploy/prometheus" { // they only embed files
 		return "base"
 	}
 	rest, ok := strings.CutPrefix(pkg, "internal/")

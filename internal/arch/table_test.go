@@ -207,6 +207,8 @@ var packages = []row{
 	{"internal/cli/inspect", live, "internal/api/calls internal/insight/isrchanges internal/tiered/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/metadata/undeleteplan internal/tiered/tieredplan internal/cli/admin internal/maintenance/clusterview internal/maintenance/rewind internal/maintenance/saved internal/tiered/storeconf internal/tiered/remote"},
 	{"internal/cli/serve", live, "internal/tiered/storeconf internal/cli/tool internal/node internal/node/format internal/node/strimzipod internal/node/container internal/quorum/salvage internal/transport/blackhole internal/transport/freeport internal/mirror/mirrorloop"},
+	{"deploy/prometheus", live, ""},
+	{"internal/cli/setup", live, "deploy/prometheus internal/metadata/topicrules internal/cli/tool internal/node/format internal/log/logfile internal/vfs/osfs"},
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
 	{"internal/cli/migrate", live, "internal/api/calls internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/zookeeper/rollback internal/zookeeper/zkclient"},
@@ -215,7 +217,7 @@ var packages = []row{
 	{"internal/cli/backups", live, "internal/backup/restore internal/backup/replay internal/cli/tool internal/backup/backuploop internal/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},
 	{"docs", live, ""},
 	{"internal/cli/docs", live, "docs internal/cli/tool"},
-	{"internal/cli", live, "internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
+	{"internal/cli", live, "internal/cli/setup internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -264,6 +266,7 @@ var packages = []row{
 	{"test/faults/drills", tool, "test/peer"},
 	{"test/observe/logs", tool, "test/peer internal/maintenance/clusterview"},
 	{"test/manual", tool, "test/peer internal/testkit/tree internal/testkit/wait"},
+	{"test/manual/hosts", tool, "test/manual test/rig"},
 	{"test/manual/operations", tool, "test/manual test/rig internal/objstore/objstoretest"},
 	{"test/faults/extremes", tool, "test/peer internal/schema"},
 	{"test/compat/replay", tool, "test/peer"},
@@ -294,7 +297,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/blackhole", "internal/transport/server", "internal/transport/peer", "internal/zookeeper/zkclient", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/quota/admission/admissionloop", "internal/quota/machine", "internal/objstore", "internal/objstore/awsconf", "internal/tiered/storeconf", "internal/backup/backuploop", "internal/transport/kube", "internal/node/strimzipod", "internal/observe/cruisecontrol",
+	"internal/quota/admission/admissionloop", "internal/quota/machine", "internal/objstore", "internal/objstore/awsconf", "internal/tiered/storeconf", "internal/backup/backuploop", "internal/transport/kube", "internal/node/strimzipod", "internal/observe/cruisecontrol", "internal/cli/setup",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

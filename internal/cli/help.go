@@ -11,7 +11,7 @@ import (
 // runOverview implements highwater without arguments. It must fit on one screen.
 func runOverview(e *tool.Env) int {
 	for _, names := range []string{"dev lab", "topics console-producer console-consumer consumer-groups",
-		"config storage server-start", "doctor safe roll drain balance", "links version help"} {
+		"init config storage server-start", "doctor safe roll drain balance", "links version help"} {
 		for name := range strings.FieldsSeq(names) {
 			e.Printf("highwater %-17s %s\n", name, lookup(name).Summary)
 		}

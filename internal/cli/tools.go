@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/migrate"
 	"github.com/highwater/highwater/internal/cli/mirroring"
 	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/setup"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/traffic"
 	"github.com/highwater/highwater/internal/client"
@@ -32,6 +33,7 @@ func tasks() []task {
 			{Name: "lab", Summary: "kill and freeze one of three nodes under load, and see what happens", Run: dev.RunLab, Own: true},
 		}},
 		{"Run a node", []Tool{
+			{Name: "init", Summary: "set up a secure cluster: write a folder for each host, and install it", Run: setup.Tool{Storage: serve.RunStorage, Config: serve.RunConfig}.Run, Own: true},
 			{Name: "config", Summary: "work with properties files (for a running cluster: configs)", Run: serve.RunConfig, Own: true},
 			{Name: "storage", Summary: "format and describe log directories, generate random ids", Run: serve.RunStorage},
 			{Name: "server-start", Summary: "run a node", Run: serve.RunServerStart, ScriptOptions: []string{"-daemon"}},

@@ -1,6 +1,6 @@
-//go:build integration
+//go:build system
 
-package manual
+package hosts
 
 import (
 	"context"
@@ -9,9 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,19 +19,18 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/test/manual"
 )
 
 const rotationGuide = "docs/operations/security/rotate.md"
 
 // rotate renews all certificates, moves to a new authority and changes a password, while an
 // application writes and reads, and others connect all the time.
-func (s *site) rotate(sh *Shell) {
-	t, page := s.t, sh.Open(s.t, rotationGuide)
-	do := func(path, part string) {
+func (s *site) rotate() {
+	t, page := s.t, s.sh.Open(s.t, rotationGuide)
+	do := func(part string) {
 		t.Helper()
-		if out, err := s.run(s.local.Replace(Block(t, path, part))); err != nil {
-			t.Fatalf("%s: %v\n%s", part, err, out)
-		}
+		s.sh.Must(t, manual.Block(t, rotationGuide, part))
 	}
 	l := s.startLoad()
 	settle := func(authorities int) {
@@ -43,59 +40,61 @@ func (s *site) rotate(sh *Shell) {
 	}
 	renew := func(authorities int) {
 		t.Helper()
-		do(productionGuide, "-CAcreateserial")
-		do(rotationGuide, "/node.pem")
+		l.trust()
+		do("--renew")
 		settle(authorities)
 	}
 	renew(1)
 	page.Await("doctor")
 
-	do(rotationGuide, "old-ca.key")
-	l.trust()
-	settle(2)
+	do("openssl req")
 	renew(2)
-	do(rotationGuide, "cp new-ca.pem")
-	l.trust()
-	settle(1)
+	do("mv new-ca.key")
+	renew(2)
+	do("mv new-ca.pem")
+	renew(1)
 
-	l.changePassword(func() { do(rotationGuide, "shop.password") })
+	l.changePassword(func() { do("shop.password") })
 	l.awaitProgress()
 	page.Done()
 
 	// A controller refuses a certificate of the old authority, on all of its ports.
-	store := s.hosts[1] + "/etc/highwater/node.pem"
-	s.await(fmt.Sprintf(`openssl x509 -req -in %[1]s.csr -CA old-ca.pem -CAkey old-ca.key -CAcreateserial -extfile %[1]s.ext | cat %[1]s.key - > %s`, s.hosts[1], store), "")
+	const install = "ssh c2.example.com install -m 600 -o highwater /dev/stdin /etc/highwater/node.pem"
+	s.sh.Must(t, `mkdir stale; cp cluster/cluster.json stale; cp -r cluster/prometheus cluster/admin.properties stale
+		cp old-ca.pem stale/ca.pem; cp old-ca.key stale/ca.key
+		highwater init --out stale --controllers c2.example.com
+		`+install+" < stale/c2.example.com/node.pem")
 	s.await("! highwater doctor", `refuse a changed TLS store: CONTROLLER of node 102, http of node 102\nThe reason: .*unknown authority`)
 	settle(1)
-	s.await(fmt.Sprintf("cp %s.pem %s && highwater doctor", s.hosts[1], store), "All replicas and controllers are in sync")
+	s.sh.Must(t, install+" < cluster/c2.example.com/node.pem")
+	s.await("highwater doctor", inSync)
 	l.finish()
 
 	// Open connections would hide a node that still shows its old certificate to the others.
-	for _, n := range s.started[2:4] {
-		s.nodes.Stop(n)
-		s.nodes.Start(n)
+	for _, host := range []string{"c3.example.com", "b1.example.com"} {
+		s.sh.Must(t, "ssh "+host+" 'systemctl stop highwater; systemctl start highwater'")
 	}
-	s.await("highwater doctor", "All replicas and controllers are in sync")
+	s.await("highwater doctor", inSync)
 }
 
 // awaitStores waits until each port shows its host's certificate, and the ports for nodes name so
 // many authorities.
 func (s *site) awaitStores(authorities int) {
 	s.t.Helper()
-	for i, host := range s.hosts {
-		file := filepath.Join(s.dir, host+".pem")
+	for i, host := range names[:6] {
+		file := filepath.Join(s.sh.Dir, "cluster", host, "node.pem")
 		pair, err := tls.LoadX509KeyPair(file, file)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		ports := []string{":9093", ":9404"}
-		if i >= 3 {
+		if i < 3 {
 			ports = []string{":9094", ":9092", ":9404"}
 		}
 		for _, port := range ports {
 			wait.For(s.t, "the stores of "+host+port, func() error {
 				named := authorities // only a port for nodes asks for a certificate
-				c, err := tls.Dial("tcp", host+s.local.Replace(port), &tls.Config{
+				c, err := tls.Dial("tcp", host+port, &tls.Config{
 					InsecureSkipVerify: true,
 					GetClientCertificate: func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 						named = len(r.AcceptableCAs)
@@ -133,15 +132,15 @@ type load struct {
 func (s *site) startLoad() *load {
 	l := &load{site: s, password: s.read("shop.password")}
 	l.trust()
-	for _, host := range s.hosts[3:] {
-		l.brokers = append(l.brokers, host+s.local.Replace(":9092"))
+	for _, host := range names[:3] {
+		l.brokers = append(l.brokers, host+":9092")
 	}
 	shop := l.client(l.brokers, func(context.Context) (scram.Auth, error) {
 		l.mu.RLock()
 		defer l.mu.RUnlock()
 		return scram.Auth{User: "shop", Pass: l.password}, nil
 	}, kgo.ConsumerGroup("shop"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(), kgo.SessionTimeout(wait.Patience), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-	admin := s.read("admin.password")
+	admin := s.read("cluster/admin.password")
 
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
@@ -186,19 +185,10 @@ func (s *site) startLoad() *load {
 	return l
 }
 
-func (s *site) read(name string) string {
-	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join(s.dir, name))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return strings.TrimSpace(string(text))
-}
-
 // trust gives the clients the present ca.pem.
 func (l *load) trust() {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(l.site.read("ca.pem")))
+	roots.AppendCertsFromPEM([]byte(l.site.read("cluster/ca.pem")))
 	l.roots.Store(roots)
 }
 
