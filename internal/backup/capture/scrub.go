@@ -55,6 +55,9 @@ func (r *runner) finishScrub() error {
 	}
 	k.stop()
 	r.scrub = nil
+	if err := r.ctx.Err(); err != nil { // the check was stopped, and has not failed
+		return err
+	}
 	if k.err != nil {
 		r.o.Log.Warn("could not read all objects through", "point", k.point, "error", k.err)
 		if r.o.Failed != nil {
@@ -62,7 +65,7 @@ func (r *runner) finishScrub() error {
 		}
 		r.scrubFailure = fmt.Errorf("the point is stored, but the check of the older objects has failed: %w", k.err)
 		r.scrubAt = r.rt.Now().Add(min(time.Hour, r.o.CheckEvery))
-		return r.ctx.Err()
+		return nil
 	}
 	r.o.Log.Info("read all objects of a point through", "point", k.point, "intact", k.intact)
 	r.noteScrubbed(r.rt.Now().UTC())
