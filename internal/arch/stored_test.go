@@ -19,7 +19,7 @@ var notStored = []string{
 	"cli", "config", "maintenance/clusterview", "maintenance/fsck", "maintenance/safety", "mirror.GroupMove",
 	"mirror.Missing", "mirror.Move", "mirror.OffsetMove", "mirror/mirrorloop.PartitionStatus",
 	"mirror/mirrorloop.Status", "mirror/mirrorloop.OpenTransaction", "node.Budget", "quota/budget", "objstore.Access", "zookeeper/rollback",
-	"maintenance/preview",
+	"maintenance/manifest", "maintenance/preview",
 	// only sent
 	"observe", "insight/isrchanges", "insight/timeline", "insight/arrival", "insight/lag",
 	"quota/admission", "insight/activity", "insight/charts", "zookeeper/zkclient", "metadata/topicrules",

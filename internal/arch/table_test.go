@@ -195,6 +195,7 @@ var packages = []row{
 	{"internal/backup/capture", live, "internal/backup/archive internal/backup/settings"},
 	{"internal/backup/restore", live, "internal/api/calls internal/backup/archive internal/standby"},
 	{"internal/maintenance/preview", pure, ""},
+	{"internal/maintenance/manifest", pure, "internal/maintenance/preview internal/security/auth"},
 	{"internal/maintenance/rewind", pure, "internal/schema"},
 	{"internal/maintenance/saved", deterministic, "internal/log/storage"},
 	{"internal/maintenance/fsck", live, "internal/maintenance/metalog internal/tiered/remote internal/tiered/aiven internal/quorum/raftloop internal/partition/replica internal/metadata"},
@@ -213,11 +214,12 @@ var packages = []row{
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
 	{"internal/cli/migrate", live, "internal/api/calls internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/zookeeper/rollback internal/zookeeper/zkclient"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
+	{"internal/cli/apply", live, "internal/cli/tool internal/maintenance/manifest internal/maintenance/clusterview"},
 	{"internal/cli/bundle", live, "internal/log/logfile internal/cli/tool"},
 	{"internal/cli/backups", live, "internal/backup/restore internal/backup/replay internal/cli/tool internal/backup/backuploop internal/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},
 	{"docs", live, ""},
 	{"internal/cli/docs", live, "docs internal/cli/tool"},
-	{"internal/cli", live, "internal/cli/setup internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
+	{"internal/cli", live, "internal/cli/apply internal/cli/setup internal/cli/backups internal/cli/bundle internal/cli/docs internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/dev"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -298,7 +300,7 @@ var packages = []row{
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/blackhole", "internal/transport/server", "internal/transport/peer", "internal/zookeeper/zkclient", "internal/observe", "internal/observe/jolokia", "internal/observe/agents", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/quota/admission/admissionloop", "internal/quota/machine", "internal/objstore", "internal/objstore/awsconf", "internal/tiered/storeconf", "internal/backup/backuploop", "internal/transport/kube", "internal/node/strimzipod", "internal/observe/cruisecontrol", "internal/cli/setup",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/apply", "internal/cli/backups", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/dev", "internal/node/format", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
@@ -306,7 +308,7 @@ var outside = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/dev", "internal/mirror/mirrorloop", "internal/maintenance/clusterview", "internal/observe/console", "internal/observe/cruisecontrol"},
 	"github.com/twmb/franz-go/pkg/kadm":       {},
 	"github.com/dlclark/regexp2/v2":           {"internal/mirror", "internal/observe/rulefile"},
-	"go.yaml.in/yaml/v3":                      {"internal/observe/rulefile"},
+	"go.yaml.in/yaml/v3":                      {"internal/observe/rulefile", "internal/maintenance/manifest"},
 	"github.com/prometheus/client_golang":     {"internal/observe"},
 	"github.com/tidwall/btree":                {"internal/metadata"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/observe"},

@@ -92,6 +92,9 @@ safe min-isr @ 2
 ! drain @ -- 1
 drain @ 1 --dry-run
 ! balance @
+! apply @ f
+apply @ f --dry-run
+export @
 undelete @ --list
 ! undelete @ --topic t
 ! backup run @ --store s

@@ -6,6 +6,7 @@
 // reading at tools.go, which lists all tools. They live in the packages below this one:
 //
 //	admin     topics, configs, ACLs, reassignments and other calls of the admin client
+//	apply     apply and export
 //	groups    consumer, share and streams groups
 //	traffic   tools that produce and consume
 //	inspect   tools that read logs and metadata

@@ -96,6 +96,7 @@ balance @main --yes --force --parallel 1 --disable-rack-aware => nothing to do
 balance @main --yes --leaders-only --exclude-broker 1 => nothing to do
 balance @main --yes --topic orders --replication-factor 1 --accept-outage orders => nothing to do
 drain @main --yes 1 --exclude-broker 7 => not a broker
+apply @main --yes --force {DIR}/teams.yaml --prune shop --secrets {DIR} --update-passwords --strimzi-cluster main => Nothing was changed (--dry-run)
 undelete @main --list --topic-id AAAAAAAAAAAAAAAAAAAAAg => No deleted topics
 undelete @main --yes --topic gone --force => Nothing was changed (--dry-run)
 undelete @main --yes --topic gone --as back => Nothing was changed (--dry-run)
@@ -258,6 +259,8 @@ func newDryWorld(t *testing.T) *dryWorld {
 		"listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n"
 	tooltest.WriteIn(t, w.dir, "tiered.properties", node+strings.Join(tiered, "\n"))
 	tooltest.WriteIn(t, w.dir, "controller.properties", node+"log.dirs="+main.Dir)
+	tooltest.WriteIn(t, w.dir, "teams.yaml", resource("KafkaTopic", "new", "")+resource("KafkaTopic", "orders", "partitions: 2, config: {retention.ms: 1}")+
+		resource("KafkaUser", "shop", "quotas: {producerByteRate: 1000}"))
 	tooltest.WriteIn(t, w.dir, "offsets.csv", "orders,0,2\n")
 	tooltest.WriteIn(t, w.dir, "mm2.properties", "clusters=A,B\nA->B.enabled=true\nA.bootstrap.servers="+main.Addr+"\nB.bootstrap.servers="+mirror.Addr)
 	tooltest.WriteIn(t, w.dir, "saved/orders-0/0.to-0.epoch-0.diverged", string(recordtest.Batch(t, recordtest.Plain(), 1000, "lost")))

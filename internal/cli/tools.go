@@ -2,6 +2,7 @@ package cli
 
 import (
 	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/apply"
 	"github.com/highwater/highwater/internal/cli/backups"
 	"github.com/highwater/highwater/internal/cli/bundle"
 	"github.com/highwater/highwater/internal/cli/dev"
@@ -57,6 +58,8 @@ func tasks() []task {
 		}},
 		{"Configs and security", []Tool{
 			{Name: "configs", Summary: "show and change a running cluster's configs, quotas and SCRAM users", Run: admin.RunConfigs},
+			{Name: "apply", Summary: "make topics, users, ACLs and quotas match files", Run: applyTool().RunApply, Own: true},
+			{Name: "export", Summary: "print topics, users, ACLs and quotas as files for apply", Run: applyTool().RunExport, Own: true},
 			{Name: "features", Summary: "show and change the features of a cluster", Run: admin.RunFeatures},
 			{Name: "client-metrics", Summary: "choose the metrics that clients push to brokers", Run: admin.RunClientMetrics},
 			{Name: "acls", Summary: "list, add and remove ACLs", Run: admin.RunACLs},
@@ -151,6 +154,13 @@ func runMirrorMaker(e *tool.Env) int {
 		return serve.StartDaemon(e, "mirrorMaker.out", append([]string{"mirror-maker"}, e.Args[1:]...))
 	}
 	return mirroring.RunMaker(e)
+}
+
+// applyTool gives apply the moves of balance.
+func applyTool() apply.Tool {
+	return apply.Tool{Connect: func(e *tool.Env, props []client.Property, throttle int64) (apply.Session, error) {
+		return maintain.Connect(e, props, throttle)
+	}}
 }
 
 // runKubernetes gives the chart's commands the other tools that they need.

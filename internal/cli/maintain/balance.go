@@ -25,8 +25,9 @@ It shows its plan and asks before it changes anything. You can interrupt it and 
 type balancer struct {
 	*mover
 	leadersOnly, ignoreRacks bool
-	topics                   []string // none means all
-	factor                   int      // 0 keeps the numbers of replicas
+	topics                   []string       // none means all
+	factor                   int            // 0 keeps the numbers of replicas
+	factors                  map[string]int // by topic; overrides factor
 }
 
 // RunBalance implements highwater balance.
@@ -167,7 +168,7 @@ func (b *balancer) resize(c *balance.Cluster) ([]safety.Move, error) {
 		if p.Fixed {
 			return len(p.Replicas)
 		}
-		return b.factor
+		return cmp.Or(b.factors[p.ID.Topic], b.factor, len(p.Replicas))
 	}
 	for _, p := range c.Partitions {
 		most := len(p.Replicas)

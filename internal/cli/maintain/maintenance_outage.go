@@ -16,6 +16,9 @@ func (m *maintenance) addOutageOption() {
 
 // checkAcceptedTopics refuses a mistyped name.
 func (m *maintenance) checkAcceptedTopics(v *clusterView) error {
+	if !m.Has(m.acceptOutage) {
+		return nil
+	}
 	return checkTopicsExist("--accept-outage", m.All(m.acceptOutage), v.View)
 }
 

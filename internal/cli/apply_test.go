@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/testkit/must"
+)
+
+func resource(kind, name, spec string) string {
+	return fmt.Sprintf("---\napiVersion: kafka.strimzi.io/v1\nkind: %s\nmetadata: {name: %s}\nspec: {%s}\n", kind, name, spec)
+}
+
+func expectApply(t *testing.T, v *clitest.Node, stdin io.Reader, status int, want string, args ...string) {
+	t.Helper()
+	if got, out := v.Run(t.Context(), lookup("apply").Run, stdin, args...); got != status || !strings.Contains(out, want) {
+		t.Errorf("%q: status %d, want %d and %q:\n%.2000s", args, got, status, want, out)
+	}
+}
+
+func TestApplyReadsPaths(t *testing.T) {
+	t.Parallel()
+	v, dir := clitest.Start(t), t.TempDir()
+	f := func(status int, want string, args ...string) {
+		t.Helper()
+		expectApply(t, v, strings.NewReader(resource("KafkaTopic", "piped", "")), status, want, args...)
+	}
+	for _, sub := range []string{"shop", ".git", "empty"} {
+		must.Succeed(t, os.Mkdir(filepath.Join(dir, sub), 0o755))
+	}
+	file := tooltest.WriteIn(t, dir, "shop/a.YML", resource("KafkaTopic", "a", ""))
+	tooltest.WriteIn(t, dir, ".git/b.yaml", "{")
+	tooltest.WriteIn(t, dir, "README.md", "{")
+	must.Succeed(t, os.Symlink(dir, filepath.Join(dir, "shop/loop")))
+	f(1, "2 to create", "--dry-run", dir, file, "-")
+	f(2, "add --dry-run or --yes", "-")
+	f(2, "has no file that ends in .yaml", dir+"/empty")
+	f(2, "no such file", dir, dir+"/missing")
+	f(2, "name the files", "--yes")
+	f(2, "a prefix that isn't empty", dir, "--prune", "")
+	tooltest.WriteIn(t, dir, "u.yaml", resource("KafkaUser", "u", "authentication: {type: scram-sha-512}"))
+	f(1, "+ password", dir, "--dry-run")
+	f(2, "u.yaml, line 2: user u needs a password", dir, "--yes")
+	tooltest.WriteIn(t, dir, "u.yaml", resource("KafkaUser", "../u", "authentication: {type: scram-sha-512}"))
+	f(2, "outside of --secrets", dir, "--yes", "--secrets", dir+"/empty")
+	if v.Image().Topic("a") != nil {
+		t.Error("a topic was created, although a user had a mistake")
+	}
+}
+
+// lateYes changes something while the question is open.
+type lateYes func()
+
+func (meanwhile lateYes) Read(p []byte) (int, error) {
+	meanwhile()
+	return copy(p, "y\n"), nil
+}
+
+func TestApplyAsks(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	file := tooltest.WriteIn(t, t.TempDir(), "a.yaml", resource("KafkaTopic", "a", "partitions: 2"))
+	expectApply(t, v, strings.NewReader(""), 1, "In a script, use --yes", file)
+	expectApply(t, v, lateYes(func() { v.Create("a") }), 2, "the cluster has changed", file)
+	expectApply(t, v, lateYes(func() {}), 0, "partitions: 1 -> 2", file)
+}
+
+// More than a controller takes in one request.
+func TestApplySplitsRequests(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "authorizer.class.name="+config.StandardAuthorizer, "super.users=User:ANONYMOUS")
+	var text strings.Builder
+	for i := range 3500 {
+		text.WriteString(resource("KafkaUser", fmt.Sprint("u", i), "authorization: {type: simple, acls: [{resource: {type: topic, name: a}, operations: [Read, Write, Create]}]}"))
+	}
+	expectApply(t, v, strings.NewReader(text.String()), 0, "now matches", "-", "--yes")
+}
+
+func TestJSONOfApply(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "authorizer.class.name="+config.StandardAuthorizer, "super.users=User:ANONYMOUS")
+	v.Create("old")
+	file := tooltest.WriteIn(t, t.TempDir(), "a.yaml", resource("KafkaTopic", "a", "partitions: 2, config: {retention.ms: 1s}")+
+		resource("KafkaUser", "u", "authorization: {type: simple, acls: [{resource: {type: transactionalId, name: x, patternType: prefix}, operations: [Write]}]}"))
+	expectJSON(t, v, "apply --yes --prune o "+file, 1, `{"state": "refused", "changes": [
+		{"action": "create-topic", "topic": "a", "file": "a.yaml…", "line": 2, "partitions": 2, "replicas": -1, "values": [{"key": "retention.ms", "from": null, "to": "1000"}]},
+		{"action": "delete-topic", "topic": "old"},
+		{"action": "add-acl", "user": "u", "file": "*", "line": 7, "acl": {"resourceType": "TRANSACTIONAL_ID", "resourceName": "x", "patternType": "PREFIXED",
+			"principal": "User:u", "host": "*", "operation": "WRITE", "permissionType": "ALLOW"}}],
+		"records": [{"topic": "old", "deletes": true, "warnings": [], "expiry": {"offsets": 0, "total": 0, "bytes": 0, "estimated": false, "groups": [], "notes": []}}],
+		"moves": [], "reasons": [{"kind": "deletes-records", "text": "old…"}], "notes": [], "errors": []}`)
+	rest := `"records": [], "moves": [], "reasons": [], "notes": []`
+	expectJSON(t, v, "apply --yes "+file, 0, `{"state": "done", "changes": "*", `+rest+`, "errors": []}`)
+	expectJSON(t, v, "apply --dry-run "+file, 0, `{"state": "nothing-to-do", "changes": [], `+rest+`, "errors": []}`)
+	expectJSON(t, v, "apply --dry-run "+file+"x", 2, `{"state": "not-started", "changes": [], `+rest+`, "errors": ["no such file…"]}`)
+}
