@@ -280,6 +280,9 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 	if c.sparesEpochs {
 		epoch = rep.RenewedEpoch(epoch)
 	}
+	if c.req.ReplicaID == kafka.NoBroker && p.LastFetchedEpoch < 0 { // with an epoch, it compares logs
+		p.FetchOffset = rep.ConsumerOffset(p.FetchOffset)
+	}
 	var out replica.Read
 	if c.near != nil {
 		var id kafka.BrokerID

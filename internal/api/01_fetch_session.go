@@ -341,10 +341,9 @@ func (s *fetchSession) takeTouched() {
 // and an idle follower fetches at this interval (replica.fetch.wait.max.ms).
 const followerRound = 500 * time.Millisecond
 
-// Watches report nearly every change, but not a log start offset moved by retention. So now and
-// then a fetch visits all partitions: after followerRound or consumerRound, but no more often than
-// once in roundShare for each partition. That keeps the cost of a session constant. The values are
-// guesses.
+// In case a watch misses a change, a fetch now and then visits all partitions: after followerRound
+// or consumerRound, but no more often than once in roundShare for each partition. That keeps the
+// cost of a session constant. The values are guesses.
 const (
 	consumerRound = 30 * time.Second
 	roundShare    = 20 * time.Millisecond

@@ -197,6 +197,7 @@ func (n *Node) createWorkers() {
 		StartWriteback:          osfs.StartWriteback,
 		Cleaner:                 cleanerOptions(n.machine, c),
 		DirFailed:               n.offline.dirFailed,
+		SegmentsDeleted:         func(p kafka.TopicPartition) { b.replicas.SegmentsDeleted(p) },
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {
 			b.replicas.Broken(p, err) // storageloop has logged the error already
 		},

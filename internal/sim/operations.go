@@ -305,6 +305,9 @@ func (b *broker) maintain() {
 		for _, r := range b.all() {
 			gone, err := r.Log().DeleteOldSegments(b.n.clock())
 			b.n.c.Stats["segments deleted"] += len(gone)
+			if len(gone) > 0 {
+				b.replicas.SegmentsDeleted(r.Partition())
+			}
 			errs = append(errs, b.unlessRotten(r.Log(), err))
 		}
 		if b.n.c.w.Rand("retention").IntN(5) == 0 {

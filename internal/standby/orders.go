@@ -66,6 +66,8 @@ type planner struct {
 	*View
 	Plan
 	order Order
+	// abortedCommits is cut.Cut.Aborted of the plan's cut.
+	abortedCommits int64
 }
 
 func add(to *[]string, format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
@@ -341,7 +343,7 @@ func (p *planner) warnOfSource() {
 
 // beginPromotion leaves the term as it is if the cluster detaches, so that its peer isn't fenced.
 func (p *planner) beginPromotion(detach bool) *Command {
-	s, step := p.State, kafka.LeaderEpoch(promotionStep)
+	s, step, headline := p.State, kafka.LeaderEpoch(promotionStep), len(p.Notes)
 	if s.Role == pair.Standby {
 		status := Describe(p.View)
 		add(&p.Notes, "%s", status.Loss())
@@ -372,7 +374,11 @@ func (p *planner) beginPromotion(detach bool) *Command {
 		s.Term++
 	}
 	s.Promotion = pair.Promotion{Term: s.Term, Time: p.Now.UnixMilli()}
-	return &Command{State: &s, EpochStep: step, Rewinds: []pair.Fork{}, Cut: p.planCut(&s), Deletions: p.changedDeletions()}
+	cutting := p.planCut(&s)
+	if p.State.Role == pair.Standby && p.abortedCommits > 0 {
+		p.Notes[headline] += fmt.Sprintf(" It would also abort committed transactions: at least %d.", p.abortedCommits)
+	}
+	return &Command{State: &s, EpochStep: step, Rewinds: []pair.Fork{}, Cut: cutting, Deletions: p.changedDeletions()}
 }
 
 func (p *planner) rejoin() *Command {

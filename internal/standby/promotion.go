@@ -1,12 +1,14 @@
 package standby
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/cut"
 	"github.com/highwater/highwater/internal/metadata"
@@ -123,10 +125,29 @@ func (c *CutState) nameGroups(v *View) (unread []string) {
 	names := func(set map[string]bool) []string { return slices.Sorted(maps.Keys(set))[:min(len(set), maxGroups)] }
 	maps.DeleteFunc(back, func(group string, _ bool) bool { return restarted[group] })
 	c.Moved = cut.Moved{Back: names(back), Restarted: names(restarted)}
+	c.Repeats = repeatsOf(v.Image, all)
 	if unread != nil {
 		add(&c.Doubts, "The groups in %s could not be read in time. They go back too, but are not named.", few(unread))
 	}
 	return unread
+}
+
+// repeatsOf joins what the coordinators' logs say about each partition.
+func repeatsOf(img *metadata.Image, all []cut.Moved) []cut.Repeat {
+	joined := map[kafka.TopicIDPartition]cut.Repeat{}
+	for _, m := range all {
+		for name, repeats := range m.Repeats { // in any order
+			for _, r := range repeats {
+				if t := img.Topic(name); t != nil && r.TopicID.IsZero() {
+					r.TopicID = t.ID
+				}
+				joined[r.TopicIDPartition] = joined[r.TopicIDPartition].Join(r)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(joined), func(a, b cut.Repeat) int {
+		return cmp.Or(a.TopicID.Compare(b.TopicID), cmp.Compare(a.Partition, b.Partition))
+	})
 }
 
 // describeLogs leaves out the partitions that the order names, and those that prove nothing.
@@ -276,6 +297,10 @@ func (p *planner) planCut(s *pair.State) *CutState {
 		if preview.incomplete && p.order.Verb == Promote {
 			add(&p.Risks, "Some copies are not complete, so the cut is not proven. The notes name them.")
 		}
+		if depth := preview.depth(&v); depth > deepestCut && p.order.Verb == Promote {
+			add(&p.Risks, "The cut is %v older than the newest copy, and takes back the commits of that time. See what --leave-out changes.", depth.Round(time.Second))
+		}
+		p.abortedCommits = preview.Aborted
 		if len(p.Logs.Unread()) > 0 {
 			add(&p.Risks, "This plan could not read all logs. The promotion tries for longer, and may then abort all transactions since the oldest copy.")
 		}
@@ -304,12 +329,24 @@ func (p *planner) checkLeaveOut() {
 	}
 }
 
-// advice names the partitions that are much older than the others.
-func (c *CutState) advice(v *View) (out []string) {
-	var newest int64
+// deepestCut is how far a promotion goes back from the newest copy without --force.
+const deepestCut = time.Minute
+
+// depth returns how much older a found cut is than the newest copy.
+func (c *CutState) depth(v *View) time.Duration {
+	return duration.Millis(max(v.newestCopy()-c.Groups.Time, 0))
+}
+
+func (v *View) newestCopy() (newest int64) {
 	for _, r := range v.Reports {
 		newest = max(newest, r.Claim.CompleteUntil)
 	}
+	return newest
+}
+
+// advice names the partitions that are much older than the others.
+func (c *CutState) advice(v *View) (out []string) {
+	newest := v.newestCopy()
 	behind := v.partitions(func(r Report) bool {
 		p, through := NameOf(v.Image, r.TopicIDPartition), v.claimOf(r).CompleteUntil
 		counts := through > 0 && through >= v.State.Progress.EarliestCut && !c.leavesOut(p)

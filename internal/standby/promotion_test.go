@@ -29,6 +29,13 @@ type movedGroups struct {
 
 func (l movedGroups) Moved(*cut.Cut) ([]cut.Moved, []string) { return l.all, nil }
 
+// undecidedCommit has a recent commit marker, and no coordinator's log.
+type undecidedCommit struct{ emptyLogs }
+
+func (undecidedCommit) Survey(_ cut.Window, logs []cut.Log) {
+	logs[0].Commits = map[kafka.ProducerID]cut.Stamp{7: {Time: noon - 2000}}
+}
+
 const noon = 12 * 3600_000
 
 // lostSource returns a standby at noon, whose only partition is a second old.
@@ -65,6 +72,21 @@ func TestPlanOfCut(t *testing.T) {
 	f("compacted records of orders-0", func(v *View) { v.Reports[0].Claim.RecordsRemovedAt = noon })
 	f("could not read all logs", func(v *View) { v.Logs = emptyLogs{{Topic: "orders"}: "late"} })
 	f("hasn't shown its time", func(v *View) { v.Clocks = Clocks{} })
+	stuck := func(v *View) {
+		v.Reports = append(v.Reports, v.Reports[0])
+		v.Reports[1].Partition, v.Reports[0].Claim = 1, Claim{CompleteUntil: noon - 62_000, CommittedUntil: noon - 62_000}
+	}
+	f("The cut is 1m1s older than the newest copy", stuck)
+	for leaveOut, risks := range map[string]int{"orders-0": 0, "orders-1": 1} {
+		v := lostSource(t)
+		stuck(v)
+		if p, _ := Decide(v, Order{Verb: Promote, LeaveOut: []string{leaveOut}}, kafka.UUID{}); len(p.Risks) != risks {
+			t.Errorf("without %s, the risks are %q", leaveOut, p.Risks)
+		}
+	}
+	f("It would also abort committed transactions: at least 1.", func(v *View) {
+		v.Logs, v.AllPartitionsAt = undecidedCommit{}, noon-5000
+	})
 	moved := func(v *View) {
 		v.Logs = movedGroups{all: []cut.Moved{{Back: []string{"b", "new"}}, {Back: []string{"a"}, Restarted: []string{"new"}}}}
 	}

@@ -47,6 +47,8 @@ type Status struct {
 	Receipt []ReceiptLine `json:",omitempty"`
 	// Cut describes the cut of that promotion in sentences.
 	Cut []string `json:",omitempty"`
+	// AbortedCommits is cut.Cut.Aborted of that promotion.
+	AbortedCommits int64 `json:",omitempty"`
 	// Doubts says what the cut may have torn.
 	Doubts []string `json:",omitempty"`
 	// VerboseCut is Cut with all names in its lists.

@@ -281,7 +281,8 @@ func compareInternal(c *cluster, dir string) error {
 		}
 		for _, r := range records {
 			delete(problems, "only Java's "+place(r))
-			if !kinds[kind(r)] && !onlyJava.Match(r.Key) {
+			ourOwn := strings.HasPrefix(string(r.Key), "highwater-configs-") // Java skips it
+			if !kinds[kind(r)] && !onlyJava.Match(r.Key) && !ourOwn {
 				problems["only our "+kind(r)] = true
 			}
 		}

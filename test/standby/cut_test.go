@@ -79,6 +79,11 @@ func TestCut(t *testing.T) {
 	page.Done()
 	b.expectCut()
 	b.Run("recover-records --print --topic orders "+b.Nodes[0].Data(), 0, "second", "third")
+	b.Run("standby status", 1, "Known loss: the records of 2 committed transactions")
+
+	// The log's start passes the group that has gone back. Its auto.offset.reset is latest.
+	b.Run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":6}]}`), 0)
+	b.Run("console-consumer --topic orders --group billing --isolation-level read_committed --max-messages 1 --timeout-ms 60000", 0, "plain")
 }
 
 // TestCutOfKafka also lets Kafka read the rewritten logs.

@@ -71,7 +71,7 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	if rows != nil {
 		tool.PrintTable(t.Env, []string{"PARTITION", "FORK", "SOURCE-END", "LOST", "ABORTED", "LAST-COMPLETE"}, rows)
 	}
-	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, damaged, slices.Concat(unheard, a.Status.MissingTopics)))
+	t.Env.Printf("Known loss: %s. This is a lower bound until the old primary returns: its rejoin and its status list what it has saved.\n", t.knownLoss(lost, a.Status.AbortedCommits, damaged, slices.Concat(unheard, a.Status.MissingTopics)))
 	t.Env.Printf("Open transactions that were aborted, counted in each partition: %d.\n", aborted)
 	t.printCut(a)
 	if a.State.CopyIncomplete {
@@ -89,11 +89,14 @@ func (t *standbyTool) printReceipt(a *standby.Answer) {
 	t.Env.Println("highwater rewind-groups takes groups back to that time. Don't use --to-datetime, with which a group that was behind would skip records.")
 }
 
-// knownLoss describes the records that the logs lack at their ends, and in damaged partitions. It
-// only says 0 if the source has shown the end of each partition.
-func (t *standbyTool) knownLoss(atEnds int64, damaged, unknown []string) string {
+// knownLoss describes the records that the logs lack at their ends, in aborted commits and in
+// damaged partitions. It only says 0 if the source has shown the end of each partition.
+func (t *standbyTool) knownLoss(atEnds, abortedCommits int64, damaged, unknown []string) string {
 	var parts []string
-	if atEnds > 0 || (damaged == nil && unknown == nil) {
+	if abortedCommits > 0 {
+		parts = append(parts, "the records of "+tool.Many(int(abortedCommits), "committed transaction")+" that the cut has aborted")
+	}
+	if atEnds > 0 || (abortedCommits == 0 && damaged == nil && unknown == nil) {
 		parts = append(parts, tool.Many(int(atEnds), "record"))
 	}
 	if damaged != nil {

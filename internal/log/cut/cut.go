@@ -58,11 +58,32 @@ type Cut struct {
 	Commits []Commit `json:"Commits,omitempty"`
 	// Uncut has the logs that could not be changed. Whoever applies the cut sets it.
 	Uncut []kafka.TopicPartition `json:"Uncut,omitempty"`
-	// Aborted counts the transactions that are known to have been committed, and don't stay.
+	// Aborted counts the transactions that are known to have been committed, and don't stay. It is
+	// a lower bound if the copy lacks decisions.
 	Aborted int64 `json:"Aborted,omitempty"`
 	// Starts has the offsets at which the logs start after the cut, unless all of a topic's are 0.
 	// A topic is under its name, and a kept one under its ID. Whoever applies the cut sets it.
 	Starts map[string][]kafka.Offset `json:"Starts,omitempty"`
+	// Repeats has one entry for each partition in which groups go back. Whoever applies the cut
+	// sets it.
+	Repeats []Repeat `json:"Repeats,omitempty"`
+}
+
+// Repeat has the offsets of a partition that groups read again because of a cut. Retention would
+// not have overtaken them, but now it can. Their auto.offset.reset could then skip the records
+// that they have never read, so a leader lets them go on at the start of its log instead.
+type Repeat struct {
+	kafka.TopicIDPartition
+	From kafka.Offset `json:"From"`
+	To   kafka.Offset `json:"To"` // exclusive
+}
+
+// Join returns a range that has both. r may be empty.
+func (r Repeat) Join(other Repeat) Repeat {
+	if r.From < r.To {
+		other.From, other.To = min(r.From, other.From), max(r.To, other.To)
+	}
+	return other
 }
 
 // StartOf returns the offset at which a partition starts after the cut. id may be zero.
@@ -83,6 +104,8 @@ type Moved struct {
 	// Restarted has those that begin at the start of a partition, because the copy doesn't show
 	// where they were at the cut.
 	Restarted []string `json:"Restarted,omitempty"`
+	// Repeats is by the name of the topic, because a commit may lack its ID.
+	Repeats map[string][]Repeat `json:"Repeats,omitempty"`
 }
 
 // Kept is a cut for the topics that were deleted at its time. A leader applies it when such a topic

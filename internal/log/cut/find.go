@@ -25,6 +25,7 @@ type Log struct {
 // Ends says how far the transactional producers have come in a log.
 type Ends struct {
 	Markers map[kafka.ProducerID]Stamp        `json:",omitempty"` // the last one in the window
+	Commits map[kafka.ProducerID]Stamp        `json:",omitempty"` // likewise, of those that commit
 	Open    map[kafka.ProducerID]kafka.Offset `json:",omitempty"` // where the transaction begins
 }
 
@@ -118,9 +119,26 @@ func (q *Question) findTransactions(source Copy) *Cut {
 		case all.Limit.Time < q.Limit.Time:
 			q.Limit = all.Limit
 		default:
-			return &Cut{Window: q.Window, Transactions: q.Limit, Bounds: all.Bounds, Commits: all.Commits, Aborted: all.Aborted}
+			c := &Cut{Window: q.Window, Transactions: q.Limit, Bounds: all.Bounds, Commits: all.Commits}
+			c.Aborted = max(all.Aborted, c.producersThatLoseCommits(q.Logs))
+			return c
 		}
 	}
+}
+
+// producersThatLoseCommits goes by the markers, because a coordinator's copy may lack its last
+// decisions.
+func (c *Cut) producersThatLoseCommits(logs []Log) int64 {
+	losers := map[kafka.ProducerID]bool{}
+	for _, l := range logs {
+		markers := c.MarkersOf(l.Partition)
+		for producer, last := range l.Commits { // in any order
+			if !markers.Keeps(producer, last) {
+				losers[producer] = true
+			}
+		}
+	}
+	return int64(len(losers))
 }
 
 func (q *Question) merge(verdicts []Verdict) Verdict {

@@ -87,6 +87,8 @@ type positions struct {
 	first   kafka.Offset            // of the first batch with one of them
 	// The groups that rule 1 applies to have restarted.
 	back, restarted map[string]bool
+	// copied has the last commit of each key after the cut, as it was.
+	copied map[string]progress
 }
 
 // findPositions decides on the positions from an offset on. It reads the whole log only for a group
@@ -97,14 +99,40 @@ func (r Reader) findPositions(e *Edit, from kafka.Offset) error {
 		p, err = r.replay(e, start, p.later)
 	}
 	e.values, e.From = p.values, min(e.From, p.first)
-	e.Moved = cut.Moved{Back: slices.Sorted(maps.Keys(p.back)), Restarted: slices.Sorted(maps.Keys(p.restarted))}
+	e.Moved = cut.Moved{Back: slices.Sorted(maps.Keys(p.back)), Restarted: slices.Sorted(maps.Keys(p.restarted)), Repeats: p.repeats()}
 	return err
+}
+
+// repeats returns cut.Moved.Repeats, with one range for each partition.
+func (p *positions) repeats() (all map[string][]cut.Repeat) {
+	type place struct {
+		topic string
+		kafka.TopicIDPartition
+	}
+	index := map[place]int{}
+	for _, key := range slices.Sorted(maps.Keys(p.copied)) {
+		was, now := p.copied[key], p.current[key]
+		if now.commit == nil || now.offset < 0 || now.offset >= was.offset {
+			continue
+		}
+		if all == nil {
+			all = map[string][]cut.Repeat{}
+		}
+		at := place{was.partition.Topic, kafka.TopicIDPartition{TopicID: was.commit.TopicID, Partition: was.partition.Partition}}
+		if _, known := index[at]; !known {
+			index[at], all[at.topic] = len(all[at.topic]), append(all[at.topic], cut.Repeat{})
+		}
+		joined := &all[at.topic][index[at]]
+		*joined = joined.Join(cut.Repeat{TopicIDPartition: at.TopicIDPartition, From: now.offset, To: was.offset})
+	}
+	return all
 }
 
 func (r Reader) replay(e *Edit, from kafka.Offset, only map[string]bool) (*positions, error) {
 	p := &positions{
 		edit: e, only: only, first: e.From, current: map[string]progress{}, pending: map[kafka.ProducerID][]progress{},
 		later: map[string]bool{}, values: map[kafka.Offset][]byte{}, back: map[string]bool{}, restarted: map[string]bool{},
+		copied: map[string]progress{},
 	}
 	return p, r.scan(from, p.addBatch)
 }
@@ -174,6 +202,9 @@ func (p *positions) takeBack(b record.Batch, x progress) error {
 		old = progress{offset: kafka.NoOffset}
 	}
 	p.later[x.key], p.unknown = true, p.unknown || !known
+	if x.commit != nil { // a share partition moves up to the start of its log by itself
+		p.copied[x.key] = x
+	}
 	start := min(p.startOf(x), x.offset)
 	switch restarts := x.offset >= 0 && old.offset < start; {
 	case restarts:

@@ -139,7 +139,7 @@ func TestPositions(t *testing.T) {
 		if got := wordsOf(t, topic, after); got != want {
 			t.Errorf("%s: got %s, want %s", before, got, want)
 		}
-		if got := fmt.Sprint(edit.Moved); moved != "" && got != moved {
+		if got := fmt.Sprintf("{%v %v}", edit.Moved.Back, edit.Moved.Restarted); moved != "" && got != moved {
 			t.Errorf("%s: the moved groups are %s, want %s", before, got, moved)
 		}
 		for done := range len(batches) + 1 { // a rewrite may be interrupted after any batch
@@ -178,4 +178,24 @@ func TestPositions(t *testing.T) {
 	f("( | S40* U50", "S0", "")
 	f("( S-1 | U40", "S-1 U0", restarted)
 	f("( | S-1 U-1 U40", "S-1 U0", restarted)
+}
+
+func TestRepeats(t *testing.T) {
+	f := func(batches, want string) {
+		t.Helper()
+		_, edit := cutBatches(t, kafka.ConsumerOffsetsTopic, batchesOf(t, batches))
+		got := ""
+		for _, r := range edit.Moved.Repeats["orders"] {
+			got += fmt.Sprint(r.From, r.To)
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", batches, got, want)
+		}
+	}
+	f("( 20 | 30 40", "20 40")
+	f("20 ( | T30 +", "20 30")
+	f("( | 40", "10 40")
+	f("( 20 | 20", "")
+	f("( 100 | 15", "")
+	f("( 20 | 40 x", "")
 }

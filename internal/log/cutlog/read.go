@@ -89,7 +89,7 @@ func (r Reader) transactions(w cut.Window) (open map[kafka.ProducerID]kafka.Offs
 // Survey returns how far the transactional producers have come.
 func (r Reader) Survey(w cut.Window) (cut.Ends, error) {
 	open, recent, err := r.transactions(w)
-	ends := cut.Ends{Open: open, Markers: map[kafka.ProducerID]cut.Stamp{}}
+	ends := cut.Ends{Open: open, Markers: map[kafka.ProducerID]cut.Stamp{}, Commits: map[kafka.ProducerID]cut.Stamp{}}
 	if err != nil || !recent {
 		return ends, err
 	}
@@ -100,6 +100,9 @@ func (r Reader) Survey(w cut.Window) (cut.Ends, error) {
 	return ends, r.scan(from, func(b record.Batch) error {
 		if b.Control() && w.Has(StampOf(b).Time) {
 			ends.Markers[b.ProducerID()] = StampOf(b)
+			if _, commits := commitMarker(b); commits {
+				ends.Commits[b.ProducerID()] = StampOf(b)
+			}
 		}
 		return nil
 	})

@@ -31,13 +31,25 @@ type pairing struct {
 	from    string // the state's text, which changes with the rewinds; empty outside a pair
 	mode    mode
 	rewinds pair.Forks
-	cut     cut.Cut // of the last promotion
+	cut     cut.Cut                               // of the last promotion
+	repeats map[kafka.TopicIDPartition]cut.Repeat // of that cut
 	// deletions has those that a change of roles has left to the leaders.
 	deletions map[kafka.TopicIDPartition][]pair.Deletion
 }
 
 // Serving reports whether this broker serves clients. Only in a pair can that be false.
 func (s *Set) Serving() bool { return s.pairing.Load().mode == open }
+
+// ConsumerOffset returns the offset from which a consumer that asks for one is served. They only
+// differ in a cut.Repeat that is deleted.
+func (r *Replica) ConsumerOffset(asked kafka.Offset) kafka.Offset {
+	if start := r.Log().LogStartOffset(); asked < start {
+		if repeat := r.set.pairing.Load().repeats[r.key()]; repeat.From <= asked && asked < repeat.To {
+			return start
+		}
+	}
+	return asked
+}
 
 // ReviewRole must be called when the result of Options.Withheld may have changed.
 func (s *Set) ReviewRole(now time.Time) {
@@ -57,6 +69,10 @@ func (s *Set) applyRole(now time.Time, image *metadata.Image) (finish func()) {
 	if from != old.from {
 		next = pairing{State: pair.Of(image), from: from, rewinds: pair.Index(pair.Rewinds.Read(image))}
 		pair.Cut.Decode(image, &next.cut)
+		next.repeats = make(map[kafka.TopicIDPartition]cut.Repeat, len(next.cut.Repeats))
+		for _, r := range next.cut.Repeats {
+			next.repeats[r.TopicIDPartition] = r
+		}
 		if next.Role != pair.Standby {
 			next.deletions = pair.HeldDeletions(image)
 		}

@@ -1,6 +1,10 @@
 package replica
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
 
 // Watch registers a long poll for changes to one partition.
 //
@@ -150,4 +154,12 @@ func (l *watchList) remove(w *Watch) {
 	(*l)[last] = nil
 	*l = (*l)[:last]
 	w.at = -1
+}
+
+// SegmentsDeleted must be called after retention has shortened a log. That is no step, so the
+// watches would miss the new start, and a standby would keep the records.
+func (s *Set) SegmentsDeleted(p kafka.TopicPartition) {
+	if r, err := s.Lookup(p.Topic, p.Partition); err == nil {
+		r.watches.changed(new(after), true, nil)
+	}
 }

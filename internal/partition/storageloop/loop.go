@@ -40,6 +40,8 @@ type Options struct {
 	Cleaner         CleanerOptions
 	DirFailed       func(d *storage.Dir, err error)
 	PartitionFailed func(d *storage.Dir, p kafka.TopicPartition, err error)
+	// SegmentsDeleted, if not nil, is called after retention has shortened a log.
+	SegmentsDeleted func(kafka.TopicPartition)
 }
 
 // tick is how often each directory is checked for pending work. Flushes for flush.ms and removals
@@ -407,6 +409,9 @@ func (d *dirLoop) retain(now time.Time) {
 			return
 		}
 		deleted, err := log.DeleteOldSegments(now)
+		if len(deleted) > 0 && d.o.SegmentsDeleted != nil {
+			d.o.SegmentsDeleted(log.Partition())
+		}
 		for _, s := range deleted {
 			d.o.Log.Info("deleted segment", "partition", log.Partition(), "baseOffset", s.BaseOffset, "size", s.Size, "reason", s.Reason)
 		}

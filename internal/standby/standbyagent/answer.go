@@ -98,7 +98,7 @@ func (a *Agent) status(k *known, details bool) *standby.Answer {
 			s.Receipt = append(s.Receipt, standby.ReceiptLine{Name: standby.Name(k.image, f.TopicIDPartition), Fork: f})
 		}
 		if c := standby.CutStateOf(k.image); c != nil {
-			s.Cut, s.Doubts = c.Sentences(), c.DoubtsAfter(k.state)
+			s.Cut, s.Doubts, s.AbortedCommits = c.Sentences(), c.DoubtsAfter(k.state), c.Aborted
 			s.VerboseCut, s.MissingTopics = c.VerboseSentences(), slices.Concat(c.Lacking.Absent, c.Lacking.Tiered)
 		}
 	}
