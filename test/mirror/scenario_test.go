@@ -234,7 +234,8 @@ func recorded(t *testing.T, name string) (out []*kgo.Record) {
 	return out
 }
 
-// compareData compares the copied records with Java's, apart from times and doubles.
+// compareData compares the copied records with Java's, apart from times and doubles. Java also
+// copies aborted records by default.
 func compareData(c *cluster, dir string) {
 	c.t.Helper()
 	byTopic := func(records []*kgo.Record) map[string][]string {
@@ -247,7 +248,8 @@ func compareData(c *cluster, dir string) {
 		}
 		return out
 	}
-	for topic, want := range byTopic(recorded(c.t, dir+"data-B.jsonl.gz")) {
+	wasAborted := func(r *kgo.Record) bool { return strings.HasPrefix(string(r.Value), "abort ") }
+	for topic, want := range byTopic(slices.DeleteFunc(recorded(c.t, dir+"data-B.jsonl.gz"), wasAborted)) {
 		must.Succeed(c.t, differ("records of "+topic, want, byTopic(c.mustRecords(topic))[topic]))
 	}
 }
