@@ -72,6 +72,43 @@ func TestApplyAsks(t *testing.T) {
 	expectApply(t, v, lateYes(func() {}), 0, "partitions: 1 -> 2", file)
 }
 
+// The guards need configs of the brokers, one of which has a hidden value.
+func TestApplyKnowsTheNodes(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "authorizer.class.name="+config.StandardAuthorizer, "allow.everyone.if.no.acl.found=true", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")
+	v.Expect("Completed", lookup("configs").Run, "--alter", "--user", "node", "--add-config", "SCRAM-SHA-512=[password=p]")
+	f := func(text string, status int, want string, args ...string) {
+		t.Helper()
+		expectApply(t, v, strings.NewReader(text), status, want, append(args, "-", "--yes")...)
+	}
+	f(resource("KafkaTopic", "a", ""), 0, "user node is in no file, but stays", "--prune", "n")
+	f(resource("KafkaUser", "node", ""), 1, "may be theirs", "--force")
+	first := resource("KafkaUser", "ANONYMOUS", "authorization: {type: simple, acls: [{resource: {type: cluster}, operations: [All]}]}")
+	f(first, 1, "locks out the nodes")
+	f(first, 0, "now matches", "--force")
+}
+
+func TestApplyRemovesAForgottenThrottle(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t)
+	v.Create("a", "leader.replication.throttled.replicas=0:1")
+	v.Expect("Completed", lookup("configs").Run, "--alter", "--broker", "1", "--add-config", "leader.replication.throttled.rate=1000")
+	expectApply(t, v, strings.NewReader(resource("KafkaTopic", "a", "")), 0, "now matches", "-", "--yes")
+	if out := v.Expect("", lookup("configs").Run, "--describe", "--broker", "1"); strings.Contains(out, "throttled") {
+		t.Error(out)
+	}
+}
+
+func TestApplyAsksTheRulesFirst(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "highwater.topic.rules.max.partitions=2")
+	files := resource("KafkaTopic", "a", "") + resource("KafkaTopic", "b", "partitions: 3")
+	expectApply(t, v, strings.NewReader(files), 2, "standard input, line 7: topic b: The topic b would have", "-", "--yes")
+	if v.Image().Topic("a") != nil {
+		t.Error("a topic was created, although another breaks a rule")
+	}
+}
+
 // More than a controller takes in one request.
 func TestApplySplitsRequests(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
@@ -57,7 +59,23 @@ func syntaxError(path string, text []byte, err error) error {
 	if strings.HasPrefix(message, "line ") {
 		return fmt.Errorf("%s, %s", path, message)
 	}
-	return fmt.Errorf("%s: %s", path, message)
+	return Place{path, faultyLine(string(text), message)}.Errorf("%s", message)
+}
+
+// faultyLine is for the errors without a line: an unknown anchor, a byte that isn't text, and all
+// in the first line.
+func faultyLine(text, message string) int {
+	var anchor string
+	if rest, isAlias := strings.CutPrefix(message, "unknown anchor '"); isAlias {
+		anchor, _, _ = strings.Cut(rest, "'")
+	}
+	isBinary := func(r rune) bool { return r == utf8.RuneError || (unicode.IsControl(r) && !unicode.IsSpace(r)) }
+	return 1 + max(0, slices.IndexFunc(strings.Split(text, "\n"), func(line string) bool {
+		if anchor != "" {
+			return strings.Contains(line, "*"+anchor)
+		}
+		return strings.ContainsFunc(line, isBinary)
+	}))
 }
 
 func (r *reader) note(v value, format string, args ...any) {

@@ -111,6 +111,9 @@ func TestMistakes(t *testing.T) {
 		}
 	}
 	f("a: b\n\tc: d", "2: found")
+	f("{{- range .Values.topics }}", "1: did not find expected node content; if this file is a template")
+	f("a: b\nc: *d", "2: unknown anchor")
+	f("a: b\n\n# f\xfcr", "3: invalid")
 	f(topicFile("a", "partition: 3"), `4: spec has no field "partition"; its fields are topicName, partitions`)
 	f(topicFile("a, nmespace: b", ""), `3: metadata has no field "nmespace"`)
 	f(topicFile("a", "partitions: 0"), "4: spec.partitions must be a whole number")
@@ -162,8 +165,8 @@ func FuzzRead(f *testing.F) {
 	f.Add(userFile("u", "authentication: {type: tls}, quotas: {requestPercentage: 1}, "+withRules("{resource: {type: group, name: g}, operations: [Read]}")))
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, err := range read(text).Errors {
-			if !strings.HasPrefix(err.Error(), "f.yaml") {
-				t.Errorf("%v doesn't name the file", err)
+			if !strings.HasPrefix(err.Error(), "f.yaml, line ") {
+				t.Errorf("%v doesn't name the file and the line", err)
 			}
 		}
 	})
