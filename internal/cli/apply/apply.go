@@ -23,6 +23,9 @@ A PATH is a file, a directory, or - for standard input. The command shows the di
 changes anything. You can interrupt it and repeat it.
 `
 
+// planFailed names the tool whose options the planner's errors may recommend.
+const planFailed = "change the replicas, like highwater balance --replication-factor: %w"
+
 // applier implements highwater apply.
 type applier struct {
 	*command
@@ -186,7 +189,7 @@ func (a *applier) show(s *state, plan *manifest.Plan) error {
 	if factors := factorsOf(plan); len(factors) > 0 {
 		moves, verdict, err := a.session.PlanResize(factors, plan.LowerMinISR())
 		if err != nil {
-			return fmt.Errorf("plan the change of replicas: %w", err)
+			return fmt.Errorf(planFailed, err)
 		}
 		for _, m := range moves {
 			a.report.Moves = append(a.report.Moves, move{m.Partition.Topic, m.Partition.Partition, m.Replicas})
@@ -304,12 +307,16 @@ func (a *applier) resize(factors map[string]int) error {
 	}
 	moves, verdict, err := a.session.PlanResize(factors, nil)
 	if err != nil {
-		return fmt.Errorf("plan the change of replicas: %w", err)
+		return fmt.Errorf(planFailed, err)
 	}
 	if err := a.permit(moveReasons(verdict), nil); err != nil {
 		return err
 	}
-	return a.session.Resize(factors, moves)
+	err = a.session.Resize(factors, moves)
+	if errors.Is(err, tool.Exit(1)) { // the cluster has changed, and the mover has refused to go on
+		a.say("Only highwater balance --replication-factor can accept that.")
+	}
+	return err
 }
 
 // await compares again until a broker shows the result of some steps.

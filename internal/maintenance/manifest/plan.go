@@ -190,6 +190,9 @@ func (p *planner) changeTopic(want *Topic, have *LiveTopic) {
 	}
 	configs := slices.DeleteFunc(changes(have.Config, want.Config, sameConfig), func(c Change) bool { return p.cluster.ofRunningMove(have, c.Key) })
 	p.addEffect(want.Name, have, configs)
+	if have.Moving {
+		p.Notes = append(p.Notes, fmt.Sprintf("replicas of topic %s are still moving; a run after that removes any throttle that is left", want.Name))
+	}
 
 	// A higher min.insync.replicas would stop the writes until the new replicas have caught up.
 	grows := slices.ContainsFunc(have.Replicas, func(n int) bool { return n < want.Replicas })

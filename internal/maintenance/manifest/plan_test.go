@@ -79,7 +79,7 @@ func TestTopics(t *testing.T) {
 	c.Moves = true
 	expect(t, c, topicFile("a", ""), Options{}, "", "")
 	c.Topics["a"].Moving = true
-	expect(t, c, topicFile("a", "replicas: 3, config: {min.insync.replicas: 2}"), Options{}, "change-replicas a, change-configs a min.insync.replicas", "")
+	expect(t, c, topicFile("a", "replicas: 3, config: {min.insync.replicas: 2}"), Options{}, "change-replicas a, change-configs a min.insync.replicas", "still moving")
 }
 
 func TestPrune(t *testing.T) {

@@ -97,6 +97,13 @@ func testApply(t *testing.T, software peer.Software) {
 	ci(edited()+" --dry-run", 0, "matches 1 topic and 2 users")
 	as("shop", "hunter2", "verifiable-producer --topic shop_Orders --max-messages 5", 0, `"acked":5`)
 
+	// A login without rights on the cluster can still check its topics.
+	const topic = "{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: shop_Orders}, spec: {}}"
+	as("shop", "hunter2", "apply --dry-run "+write("a.yaml", topic), 2, "the login needs DescribeConfigs on the topic")
+	missing := "apply " + write("a.yaml", strings.Replace(topic, "_Orders", "-new", 1))
+	as("shop", "hunter2", missing+" --dry-run", 1, "+ topic shop-new", "has not checked them")
+	as("shop", "hunter2", missing+" --yes", 2, "the login needs Create on the topic")
+
 	// What the resources can't express is named, and stays.
 	c.Run("configs --alter --user shop --add-config SCRAM-SHA-256=[password=old]", 0)
 	c.Run("configs --alter --entity-type users --entity-default --add-config consumer_byte_rate=1000000", 0)
@@ -125,7 +132,7 @@ func testApply(t *testing.T, software peer.Software) {
 	ci(edited("[Alter, AlterConfigs]", "[Describe]")+" --yes --force", 1, "this command logs in with it")
 	ci(edited("{type: scram-sha-512}", "{type: tls}")+" --yes", 0, "+ user CN=shop", "- password for SCRAM-SHA-512")
 
-	other := "apply --prune shop --yes " + write("other.yaml", "{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: other}, spec: {}}")
+	other := "apply --prune shop --yes " + write("other.yaml", strings.Replace(topic, "shop_Orders", "other", 1))
 	ci(other, 1, "- topic shop_Orders", "This deletes 5 of 5 records")
 	ci(other+" --force", 0, "- user CN=shop", "- password for SCRAM-SHA-256", "shop-ci is in no file, but stays")
 	if left := c.Run("export --prefix shop", 0); strings.Count(left, "kind:") != 1 {
