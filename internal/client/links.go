@@ -45,10 +45,21 @@ func (l *Links) Over(b *kgo.Broker) func(kmsg.Request) (kmsg.Response, error) {
 
 // AskWithin is AskOnce with a shorter limit, unless that is 0.
 func (l *Links) AskWithin(b *kgo.Broker, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(l.Admin.Context, cmp.Or(limit, l.Admin.Config.Duration("request.timeout.ms")))
+	limit = cmp.Or(limit, l.Admin.Config.Duration("request.timeout.ms"))
+	ctx, cancel := context.WithTimeout(l.Admin.Context, limit)
 	defer cancel()
-	return b.Request(ctx, req)
+	resp, err := b.Request(ctx, req)
+	if err == context.DeadlineExceeded {
+		err = silence(limit)
+	}
+	return resp, err
 }
+
+// silence is context.DeadlineExceeded in a user's words.
+type silence time.Duration
+
+func (s silence) Error() string { return "no answer within " + time.Duration(s).String() }
+func (silence) Unwrap() error   { return context.DeadlineExceeded }
 
 // Close closes the links and the admin client.
 func (l *Links) Close() {

@@ -143,7 +143,7 @@ func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
 	u.expect("watch/lab", "", "404")
 	u.expect(readRecords+"&offset=-1", "", "400 offset must be a number")
 	u.expect(readRecords+"&partition=1", "", "has no partition 1")
-	u.expect("watch/messages?topic=missing", "", "topic missing: ")
+	u.expect("watch/messages?topic=missing", "", "there is no topic missing")
 	if got := u.call("watch/cluster", ""); strings.Contains(got, "missing") {
 		t.Errorf("looking at a topic has created it: %s", got)
 	}

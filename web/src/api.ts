@@ -24,15 +24,21 @@ export function setToken(token: string | null) {
   dispatchEvent(new Event("session"));
 }
 
+export const currentToken = () => localStorage.getItem(tokenKey);
+
+// Another tab has logged in or out. A key of null means that the whole storage was cleared.
+addEventListener("storage", ({ key }) => (key === tokenKey || key === null) && dispatchEvent(new Event("session")));
+
 class Refusal extends Error {}
+class ProxyError extends Error {}
 
 async function send(path: string, init: RequestInit = {}): Promise<Response> {
-  const headers = { "Highwater-Console": localStorage.getItem(tokenKey) ?? "none" };
+  const headers = { "Highwater-Console": currentToken() ?? "none" };
   const response = await fetch(new URL(`console/api/${path}`, root), { ...init, headers });
   if (response.ok) return response;
   if (response.status === needsLogin) dispatchEvent(new Event("session"));
   const fromUs = response.headers.get("Content-Type")?.startsWith("text/plain");
-  throw new Refusal(fromUs ? (await response.text()).trim() : `a proxy answers with status ${response.status}`);
+  throw fromUs ? new Refusal((await response.text()).trim()) : new ProxyError(`a proxy answers with status ${response.status}`);
 }
 
 export async function get<T>(path: string): Promise<T> {
@@ -58,7 +64,7 @@ export async function logInFromAddress() {
 
 /** Returns an error as a sentence. */
 export function describe(error: unknown): string {
-  return sentence(error instanceof Refusal ? error.message : "the console's server doesn't answer");
+  return sentence(error instanceof Refusal || error instanceof ProxyError ? error.message : "the console's server doesn't answer");
 }
 
 function sentence(text: string): string {
@@ -137,10 +143,16 @@ export function readOnce<T>(
   return () => abort.abort();
 }
 
-/** Changes the cluster, and makes the page read it again. */
+/** Changes the cluster, confirms that, and makes the page read it again. */
 export async function change(step: object) {
-  await post("do", step);
-  setTimeout(() => dispatchEvent(new Event("changed")), 150); // the brokers learn of it after the controller
+  try {
+    dispatchEvent(new CustomEvent("done", { detail: await post<string>("do", step) }));
+  } catch (error) {
+    if (error instanceof Refusal) throw error;
+    throw new Refusal(`The outcome is unknown, so look before you try again. The change may have been made. ${describe(error)}`);
+  } finally {
+    setTimeout(() => dispatchEvent(new Event("changed")), 150); // the brokers learn of it after the controller
+  }
 }
 
 const retryMs = 3000;

@@ -6,21 +6,44 @@ import { describe, post, type Watched } from "./api";
 import { firstFew } from "./format";
 import type { Harm, Verdict } from "./types";
 
+export interface Action {
+  label: string;
+  danger?: boolean;
+  disabled?: boolean;
+  /** What the user must agree to first. The consent ends when the plan changes. */
+  override?: string;
+  /** What the user has entered, and what the dialog shows of its effects. */
+  step?: unknown;
+  plan?: unknown;
+  run: (form: FormData) => Promise<unknown>;
+}
+
 interface DialogProps {
   title: string;
   /** Without it, the dialog only informs. */
-  action?: { label: string; danger?: boolean; disabled?: boolean; run: (form: FormData) => Promise<unknown> };
+  action?: Action;
+  /** The label of the button that changes nothing. */
+  dismiss?: string;
   onClose: () => void;
   children: Children;
 }
 
-export function Dialog({ title, action, onClose, children }: DialogProps) {
+export function Dialog({ title, action, dismiss = action ? "Cancel" : "Close", onClose, children }: DialogProps) {
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
+  const question = JSON.stringify(action?.step);
+  const plan = JSON.stringify([action?.step, action?.plan]);
   const [state, setState] = useState<{ busy?: boolean; error?: string }>({});
-  useEffect(() => ref.current?.showModal(), []);
+  const [agreed, setAgreed] = useState<string>();
+  const blocked = !!action?.disabled || (!!action?.override && agreed !== plan);
+  useEffect(() => {
+    ref.current?.showModal();
+    ref.current?.scrollTo(0, 0); // the focus may be on the last button
+  }, []);
+  useEffect(() => setAgreed(undefined), [plan]);
+  useEffect(() => setState(({ busy }) => ({ busy })), [question]); // an error was about another step
   const submit = (form: HTMLFormElement) => {
-    if (state.busy || action?.disabled) return;
+    if (state.busy || blocked) return;
     setState({ busy: true });
     action?.run(new FormData(form)).then(
       () => ref.current?.close(),
@@ -30,6 +53,7 @@ export function Dialog({ title, action, onClose, children }: DialogProps) {
   return (
     <dialog ref={ref} aria-labelledby={id} onClose={onClose}>
       <form
+        onKeyDown={(e) => action?.override && e.key === "Enter" && e.target instanceof HTMLInputElement && e.preventDefault()}
         onSubmit={(e) => {
           e.preventDefault();
           submit(e.currentTarget);
@@ -37,17 +61,23 @@ export function Dialog({ title, action, onClose, children }: DialogProps) {
       >
         <h2 id={id}>{title}</h2>
         {children}
+        {action?.override && !action.disabled && (
+          <label class="switch">
+            <input type="checkbox" checked={agreed === plan} onChange={(e) => setAgreed(e.currentTarget.checked ? plan : undefined)} />{" "}
+            {action.override}
+          </label>
+        )}
         {state.error && (
           <p class="notice bad" role="alert">
-            {state.error}
+            The last attempt: {state.error}
           </p>
         )}
         <div class="buttons">
           <button type="button" onClick={() => ref.current?.close()}>
-            {action ? "Cancel" : "Close"}
+            {dismiss}
           </button>
           {action && (
-            <button type="submit" class={action.danger ? "danger" : "primary"} disabled={action.disabled}>
+            <button type="submit" class={action.danger || action.override ? "danger" : "primary"} disabled={blocked}>
               {action.label}
             </button>
           )}
@@ -57,12 +87,43 @@ export function Dialog({ title, action, onClose, children }: DialogProps) {
   );
 }
 
-/** Shows the dialog of a change, unless the cluster would refuse it because of its role. */
-export function OnPrimary({ watched, onClose, children }: { watched: Watched<unknown>; onClose: () => void; children: Children }) {
-  if (!watched.refusal) return <>{children}</>;
+const confirmationMs = 20_000;
+
+/** Shows what the last change has done, also on the next page. */
+export function Confirmation() {
+  const [done, setDone] = useState<{ text: string }>();
+  useEffect(() => {
+    const show = (event: Event) => setDone({ text: (event as CustomEvent<string>).detail });
+    addEventListener("done", show);
+    return () => removeEventListener("done", show);
+  }, []);
+  useEffect(() => {
+    const timer = setTimeout(setDone, confirmationMs);
+    return () => clearTimeout(timer);
+  }, [done]);
   return (
-    <Dialog title="Not in this cluster" onClose={onClose}>
-      <p class="notice warn">{watched.refusal}</p>
+    <div class="confirmation" role="status">
+      {done && <p class="notice good">{done.text}</p>}
+    </div>
+  );
+}
+
+interface IfAllowedProps {
+  /** Has the refusal of a cluster that takes no such change in its role. */
+  watched?: Watched<unknown>;
+  /** The action, and its topic. */
+  step?: object;
+  onClose: () => void;
+  children: Children;
+}
+
+/** Shows the dialog of a change, unless the cluster's role or the user's ACLs would refuse it. */
+export function IfAllowed({ watched, step, onClose, children }: IfAllowedProps) {
+  const { data: denial } = useAnswer<string>(step && !watched?.refusal ? { ...step, permission: true } : null);
+  if (!watched?.refusal && !denial) return <>{children}</>;
+  return (
+    <Dialog title={denial ? "Not allowed" : "Not in this cluster"} onClose={onClose}>
+      <p class="notice warn">{denial || watched?.refusal}</p>
     </Dialog>
   );
 }
@@ -80,24 +141,29 @@ export function Field({ label, hint, children }: { label: string; hint?: string;
 
 export type Judgement = Watched<Verdict>;
 
-/** Asks whether a step is safe, or what it does. With null, it asks nothing. */
+const typingMs = 200;
+const refreshMs = 2000;
+
+/** Asks whether a step is safe, or what it does, and keeps the answer up to date. With null, it asks nothing. */
 export function useAnswer<T>(step: object | null): Watched<T> {
   const question = JSON.stringify(step);
   const [answer, setAnswer] = useState<Watched<T> & { question?: string }>({});
   useEffect(() => {
     if (question === "null") return;
     let wanted = true;
-    const timer = setTimeout(
-      () =>
-        // the user may still be typing
-        post<T>("ask", JSON.parse(question))
-          .then(
-            (data) => ({ data }),
-            (error) => ({ error: describe(error) }),
-          )
-          .then((result) => wanted && setAnswer({ question, ...result })),
-      200,
-    );
+    const ask = async () => {
+      const began = performance.now();
+      if (!document.hidden) {
+        const result = await post<T>("ask", JSON.parse(question)).then(
+          (data) => ({ data }),
+          (error) => ({ error: describe(error) }),
+        );
+        if (!wanted) return;
+        setAnswer({ question, ...result });
+      }
+      timer = setTimeout(ask, Math.max(refreshMs, 4 * (performance.now() - began))); // a large cluster is asked less often
+    };
+    let timer = setTimeout(ask, typingMs);
     return () => {
       wanted = false;
       clearTimeout(timer);
@@ -148,6 +214,9 @@ export function Safety({ step, judgement: { data: verdict, error } }: { step: st
           {reasons.length > 5 && <li>and {reasons.length - 5} more</li>}
         </ul>
       )}
+      {verdict?.unchecked?.slice(0, 5).map((text) => (
+        <p key={text}>Note: {text}.</p>
+      ))}
       {verdict?.safe && <p>After that, one more failure would {risks.length > 0 ? "hurt:" : "not hurt."}</p>}
       {verdict?.safe && risks.length > 0 && (
         <ul>

@@ -1,8 +1,10 @@
 // The console's frame: the login, the navigation, and the choice of the page.
 
+import "./escapes";
 import { render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { describe, get, logInFromAddress, post, SessionContext, setToken } from "./api";
+import { currentToken, describe, get, logInFromAddress, post, SessionContext, setToken } from "./api";
+import { Confirmation } from "./dialog";
 import { Brokers } from "./pages/brokers";
 import { Changes } from "./pages/changes";
 import { ClientList, TopicClients } from "./pages/clients";
@@ -145,21 +147,26 @@ function Frame({ session }: { session: Session }) {
       <main ref={main} tabIndex={-1}>
         {loggingIn && session.limited ? <TokenPage why={session.limited} /> : content(route, session)}
       </main>
+      <Confirmation />
     </div>
   );
 }
 
 function App() {
-  const [{ session, error }, setState] = useState<{ session?: Session; error?: string }>({});
+  const [{ session, token, error }, setState] = useState<{ session?: Session; token?: string | null; error?: string }>({});
   useEffect(() => {
-    const load = () =>
+    const load = () => {
+      const token = currentToken();
+      // The old user's pages go at once, because their requests would have the new user's rights.
+      setState((old) => (old.token === token ? old : { error: old.error }));
       get<Session>("session").then(
-        (session) => setState({ session }),
+        (session) => token === currentToken() && setState({ session, token }),
         (error) => {
           setState({ error: describe(error) });
           setTimeout(load, 2000);
         },
       );
+    };
     addEventListener("session", load);
     addEventListener("hashchange", logInFromAddress);
     logInFromAddress().then(load);
@@ -180,7 +187,7 @@ function App() {
   if (session.login) return <Login form={session.login} />;
   return (
     <SessionContext.Provider value={session}>
-      <Frame session={session} />
+      <Frame key={token} session={session} />
     </SessionContext.Provider>
   );
 }

@@ -28,7 +28,10 @@ function current(): Route {
 }
 
 export function go(address: string) {
-  history.pushState(null, "", new URL(address, root));
+  const url = new URL(address, root);
+  if (url.href === location.href)
+    dispatchEvent(new Event("changed")); // the page reads again
+  else history.pushState(null, "", url);
   dispatchEvent(new PopStateEvent("popstate"));
 }
 

@@ -166,6 +166,7 @@ export interface Payload {
   binary: boolean;
   size: number;
   cut: boolean;
+  from: number;
 }
 
 export type Fate = "aborted" | "open" | "held" | "unknown";
@@ -197,6 +198,7 @@ export interface Found {
 }
 
 export interface Messages {
+  topicId: string;
   partitions: number;
   messages: Message[];
   next: string;
@@ -302,6 +304,7 @@ export interface Verdict {
   risks: (Harm & { node: number })[];
   rackRisks?: (Harm & { rack: string })[];
   votersWithoutRack?: number[];
+  unchecked?: string[];
 }
 
 export interface Harm {

@@ -20,6 +20,7 @@ test("a reset first says what the group skips or reads again", async () => {
   await page.getByLabel("Move to").selectOption("shift");
   await see(page, "The group skips 1 offset, and reads 0 again.");
   await inspect(page, "reset");
+  await page.getByLabel("Go on, although").check();
   await press(page, "Reset");
   await page.getByRole("link", { name: "11", exact: true }).waitFor();
 });
@@ -36,6 +37,7 @@ test("a shorter retention first says what it deletes", async () => {
   await page.getByLabel("New value").fill("86400000");
   await see(page, "No record is beyond the new retention yet.");
   await page.getByRole("row", { name: `${hostile} 0 89` }).waitFor();
+  await page.getByLabel("Go on, although").check();
   await press(page, "Set it anyway");
   await page.getByRole("row", { name: "retention.ms 86400000 This topic" }).waitFor();
 });

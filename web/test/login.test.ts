@@ -19,7 +19,7 @@ inter.broker.listener.name=INNER
 controller.listener.names=CONTROLLER
 controller.quorum.voters=1@127.0.0.1:${port + 1}
 sasl.enabled.mechanisms=PLAIN
-listener.name.users.plain.sasl.jaas.config=${jaas} user_reader="secret";
+listener.name.users.plain.sasl.jaas.config=${jaas} user_reader="secret" user_other="secret";
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 offsets.topic.replication.factor=1
@@ -27,6 +27,7 @@ offsets.topic.num.partitions=1
 group.initial.rebalance.delay.ms=0
 log.dirs=${path(`data-${port}`)}
 highwater.http.listener=http://:${port + 3}
+highwater.console.access=write
 `,
     );
     await run(["storage", "format", "-c", settings, "-t", "MkU3OEVBNTcwNTJENDM2Qg"]);
@@ -50,7 +51,7 @@ highwater.http.listener=http://:${port + 3}
   await page.keyboard.press("Enter");
   await see(page, "2 topics");
   await inspect(page, "limited");
-  assert.equal(await page.getByText(/private|Create a topic/).count(), 0);
+  assert.equal(await page.getByText(/private/).count(), 0);
   await page.goto(`${url}topics/public`);
   await see(page, "don't allow you to write this topic");
   assert.equal(await page.locator(".stats, table").getByText("0 B").count(), 0); // the size is unknown; a chart may have that rate
@@ -83,8 +84,35 @@ highwater.http.listener=http://:${port + 3}
     await see(page, /authoriz/i);
     await lacks(page, /No setting matches/);
   });
-  await tabTo(page, "Log out");
-  await see(page, "Log in as you would with a Kafka client.");
+  await t.test("changes that the ACLs forbid", async () => {
+    for (const [address, button, needed] of [
+      ["topics/public", "Delete", "Delete on this topic"],
+      ["topics/public", "Set min.insync.replicas", "AlterConfigs on this topic"],
+      ["topics/public", "Reassign partition 0", "Alter on the cluster"],
+      ["topics/public/messages", "Write a record", "Write on this topic"],
+    ] as const) {
+      await page.goto(url + address);
+      await press(page, button);
+      await see(page, `Your ACLs don't allow this. It needs ${needed}.`);
+    }
+    await press(page, "Close");
+  });
+  await t.test("all tabs follow a login and a logout", async () => {
+    const [tab] = await Promise.all([page.waitForEvent("popup"), page.evaluate(() => void window.open(location.href))]);
+    await see(tab, "a record in public");
+    const replaced = await page.evaluate(() => Object.values(localStorage)[0]);
+    const call = (path: string, body: object) =>
+      fetch(`${url}console/api/${path}`, { method: "POST", headers: { "Highwater-Console": replaced }, body: JSON.stringify(body) });
+    const { token } = await (await call("login", { mechanism: "PLAIN", user: "other", password: "secret" })).json();
+    assert.equal((await call("ask", { action: "stop", node: 1 })).status, 428, "the replaced session goes on");
+    await page.evaluate((token) => localStorage.setItem(Object.keys(localStorage)[0] ?? "", token), token);
+    await tab.locator(".who").getByText("other").waitFor();
+    await lacks(tab, /a record in public/);
+    await page.reload();
+    await page.getByRole("button", { name: "Log out" }).waitFor();
+    await tabTo(page, "Log out");
+    for (const each of [page, tab]) await see(each, "Log in as you would with a Kafka client.");
+  });
 });
 
 test("without logins in Kafka, records need the token", async () => {

@@ -127,7 +127,7 @@ test("a topic's life, with the answers of safe", async () => {
   await page.getByRole("link", { name: "Messages" }).click();
   await see(page, "No records yet.");
   await press(page, "Write a record");
-  await page.getByLabel("Value").fill("written by hand");
+  await page.getByLabel(/^Value/).fill("written by hand");
   await press(page, "Write");
   await page.getByRole("cell", { name: "written by hand" }).waitFor();
   await page.goto(`${dev.url}topics/notes`);

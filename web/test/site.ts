@@ -80,3 +80,11 @@ test("the navigation works, wide and narrow", async () => {
     }
   }
 });
+
+test("a button copies only the commands", async () => {
+  const page = await open(`${url}/operations/security/topic-rules.html`);
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.locator(".language-console > button.copy").first().click();
+  await page.locator("button.copied").waitFor();
+  assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^highwater configs .* \\\n +--add-config \S+\n$/);
+});

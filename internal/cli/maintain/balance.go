@@ -61,7 +61,7 @@ func balanceCommand(base *maintenance) error {
 		b.Env.Println("There is nothing to do.")
 		return nil
 	}
-	if err := b.permit("balance the cluster", b.judge(v, moves)); err != nil {
+	if err := b.permit("balance the cluster", safety.Reassign(&v.Cluster, moves)); err != nil {
 		return err
 	}
 	if err := b.confirm(); err != nil {
@@ -219,25 +219,6 @@ func (b *balancer) even(v *clusterView, c *balance.Cluster) []safety.Move {
 		}
 		b.report.Skipped = slices.Compact(slices.Sorted(slices.Values(b.report.Skipped)))
 	}
-}
-
-// judge also looks at what a lower factor does to min.insync.replicas. Writes would go on, with
-// fewer copies than before.
-func (b *balancer) judge(v *clusterView, moves []safety.Move) safety.Verdict {
-	verdict := safety.Reassign(&v.Cluster, moves)
-	for _, move := range moves {
-		p, _ := v.Partition(move.Partition)
-		switch n := len(move.Replicas); {
-		case n >= len(p.Target()):
-		case p.ByDefault && kafka.DefaultMinISR.Of(n, 0, 0) < p.MinISR:
-			verdict.Unchecked = append(verdict.Unchecked, fmt.Sprintf("the default min.insync.replicas of %s falls to 1 with %s, so acks=all can then mean one copy", p.ID.Topic, tool.Many(n, "replica")))
-		case n < p.MinISR:
-			text := fmt.Sprintf("%s would have %s, and acknowledge records with fewer copies than min.insync.replicas=%d; lower that first", p.ID, tool.Many(n, "replica"), p.MinISR)
-			verdict.Safe, verdict.Reasons = false, append(verdict.Reasons, safety.Reason{Kind: safety.FewCopies, Partition: p.ID.String(), Text: text})
-		}
-	}
-	verdict.Unchecked = slices.Compact(verdict.Unchecked)
-	return verdict
 }
 
 func (b *balancer) printBalance(v *clusterView, moves []safety.Move, dirs []dirMove) error {

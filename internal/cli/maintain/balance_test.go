@@ -52,7 +52,7 @@ func TestBalancePlans(t *testing.T) {
 					copied = append(copied, m.Partition.Topic)
 				}
 			}
-			for _, r := range b.judge(v, moves).Reasons {
+			for _, r := range safety.Reassign(&v.Cluster, moves).Reasons {
 				reasons = append(reasons, string(r.Kind))
 			}
 			e.Printf("%v %v %v %v", slices.Compact(copied), slices.Compact(reasons), len(b.report.Skipped) > 0, err)
@@ -79,9 +79,9 @@ func TestLowerFactorLowersTheDefaultMinISR(t *testing.T) {
 	p.Replicas, p.ISR = []kafka.BrokerID{1, 2, 3}, []kafka.BrokerID{1, 2, 3}
 	p.SetMinISR(kafka.DefaultMinISR, []kafka.MinISR{kafka.DefaultMinISR})
 	for _, n := range []int{1, 2} {
-		got := new(balancer).judge(v, []safety.Move{{Partition: p.ID, Replicas: p.Replicas[:n]}})
+		got := safety.Reassign(&v.Cluster, []safety.Move{{Partition: p.ID, Replicas: p.Replicas[:n]}})
 		stops := slices.ContainsFunc(got.Risks, func(r safety.Risk) bool { return slices.Contains(r.NoWrites, p.ID.String()) })
-		if !got.Safe || stops || !strings.Contains(fmt.Sprint(got.Unchecked), "sound falls to 1") {
+		if got.Has(safety.FewCopies) != (n == 1) || got.Safe != (n == 2) || stops || strings.Contains(fmt.Sprint(got.Unchecked), "sound falls to 1") != (n == 2) {
 			t.Errorf("factor %d: %+v", n, got)
 		}
 	}
@@ -201,7 +201,7 @@ func TestBalanceEndsBesideHarmfulMove(t *testing.T) {
 	p.MinISR, p.NextMinISR = 2, 3
 	withBalancer(t, "--topic sound", func(b *balancer) error {
 		moves, err := b.plan(v)
-		if len(moves) == 0 || b.report.Skipped != nil || !b.judge(v, moves).Has(safety.NoWrites) {
+		if len(moves) == 0 || b.report.Skipped != nil || !safety.Reassign(&v.Cluster, moves).Has(safety.NoWrites) {
 			t.Errorf("moves %v, skipped %v", moves, b.report.Skipped)
 		}
 		return err

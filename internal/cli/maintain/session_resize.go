@@ -31,7 +31,7 @@ func (s *Session) PlanResize(factors, minISR map[string]int) (moves []safety.Mov
 	if moves, err = b.plan(s.last); err != nil {
 		return nil, safety.Verdict{}, err
 	}
-	return moves, b.judge(s.last, moves), nil
+	return moves, safety.Reassign(&s.last.Cluster, moves), nil
 }
 
 func (s *Session) PrintMoves(moves []safety.Move) error { return s.m.printPlan(s.last, moves) }

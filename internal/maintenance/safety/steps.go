@@ -83,6 +83,7 @@ func (t *trial) reassign(moves []Move) {
 		case t.checkReplicas(m):
 			p := t.before.Partitions[i]
 			t.noteLostRack(p, m)
+			t.checkCopies(p, len(m.Replicas))
 			for _, id := range without(m.Replicas, p.Replicas) {
 				sent[p.Leader] += p.In
 				incoming[id], gained[id] = incoming[id]+p.Size-p.Skipped, gained[id]+p.Size
@@ -108,6 +109,33 @@ func (t *trial) reassign(moves []Move) {
 			t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d must also send the new replicas %d bytes a second of new records, so with a throttle of %d they may never catch up", b.ID, sent[b.ID], rate))
 		}
 	}
+}
+
+// checkCopies judges a lower replication factor. Writes would go on, with fewer copies than before.
+func (t *trial) checkCopies(p Partition, n int) {
+	switch {
+	case n >= min(len(p.Target()), len(p.Replicas)-len(p.Adding)):
+	case n < p.MinISR:
+		t.refuseFor(p.ID, FewCopies, "would have a replication factor of %d, and acknowledge records with fewer copies than min.insync.replicas=%d; lower that first", n, p.MinISR)
+	case p.ByDefault && kafka.DefaultMinISR.Of(n, 0, 0) < p.MinISR:
+		text := fmt.Sprintf("the default min.insync.replicas of %s falls to 1 with %d replicas, so acks=all can then mean one copy", p.ID.Topic, n)
+		if !slices.Contains(t.unchecked, text) {
+			t.unchecked = append(t.unchecked, text)
+		}
+	}
+}
+
+// CancelMove judges the return of a moving partition to its earlier replicas.
+func CancelMove(c *Cluster, id kafka.TopicPartition) Verdict {
+	t := newTrial(c)
+	i := slices.IndexFunc(c.Partitions, func(p Partition) bool { return p.ID == id && p.Moving() })
+	if i < 0 {
+		t.refuseFor(id, Invalid, "is not moving")
+		return t.verdict()
+	}
+	p := &t.after.Partitions[i]
+	p.Replicas, p.ISR, p.Adding, p.Removing = without(p.Replicas, p.Adding), without(p.ISR, p.Adding), nil, nil
+	return t.verdict()
 }
 
 // checkDisk judges a broker that copies some bytes, and ends with so many more. The replicas that

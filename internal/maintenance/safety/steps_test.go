@@ -47,6 +47,8 @@ func TestSteps(t *testing.T) {
 	f(Drain(c, 3), `"unchecked":["broker 4 would receive 100 bytes, and its free space is unknown"]`)
 	f(Drain(c, 2, 3), "lower the replication factor")
 	f(move(1, 3), "brokers [3] are down or not in sync")
+	f(move(1), `"kind":"few-copies"`)
+	f(CancelMove(c, a), "a-0 is not moving")
 	f(move(1, 1), "twice")
 	f(move(5), "not registered")
 	f(move(), "at least one replica")
@@ -77,6 +79,11 @@ func TestSteps(t *testing.T) {
 	c.Brokers[1].Disk = balance.Disk{Capacity: 1000, Used: 700, Reserve: 150}
 	c.Partitions = append(c.Partitions, Partition{ID: kafka.TopicPartition{Topic: "b"}, Leader: 1, Replicas: ids{1, 2}, ISR: ids{1}, Adding: ids{2}, MinISR: 1, Size: 80})
 	f(move(2), "broker 2 would receive 100 bytes, but has room for 70")
+	b := &c.Partitions[1]
+	f(CancelMove(c, b.ID), yes)
+	b.Leader, b.ISR = 2, ids{2}
+	f(CancelMove(c, b.ID), "b-0 would go offline")
+	b.Leader, b.ISR = 1, ids{1}
 	c.Partitions[0].Leader, c.Partitions[0].ISR = kafka.NoBroker, nil
 	f(SetMinISR(c, 1), "a-0 would stay offline")
 	f(SetMinISR(c, 1, "b"), yes)

@@ -98,26 +98,28 @@ func planReset(k *connection, s *step) (any, error) {
 	return rows, nil
 }
 
-func resetOffsets(k *connection, s *step) error {
+func resetOffsets(k *connection, s *step) (string, error) {
 	l, err := k.layout([]string{})
 	if err != nil {
-		return err
+		return "", err
 	}
 	g, offsets, err := stoppedGroup(l, s.Group)
 	if err != nil {
-		return err
+		return "", err
 	}
 	targets := map[kafka.TopicPartition]int64{}
 	for _, row := range s.Offsets {
 		if now, exists := offsets[row.key()]; !exists || now != row.From {
-			return refuse(http.StatusConflict, "the offset in %s has changed since the plan was made, so nothing was reset", row.key())
+			return "", refuse(http.StatusConflict, "the offset in %s has changed since the plan was made, so nothing was reset", row.key())
 		}
 		targets[row.key()] = row.To
 	}
 	if g.Type == "share" {
-		return resetShareOffsets(l, g, targets)
+		err = resetShareOffsets(l, g, targets)
+	} else {
+		err = k.Admin.AlterGroupOffsets(g.ID, targets)
 	}
-	return k.Admin.AlterGroupOffsets(g.ID, targets)
+	return fmt.Sprintf("Reset the offsets of %s.", g.ID), changeError(err)
 }
 
 func resetShareOffsets(l *layout, g *groupRow, targets map[kafka.TopicPartition]int64) error {
@@ -132,7 +134,7 @@ func resetShareOffsets(l *layout, g *groupRow, targets map[kafka.TopicPartition]
 	})
 	resp, err := ask[*kmsg.AlterShareGroupOffsetsResponse](l.connection, l.links[g.Coordinator], req)
 	if err != nil {
-		return fmt.Errorf("the offsets may or may not be reset: %w", err)
+		return err
 	}
 	err = codeError(resp.ErrorCode, resp.ErrorMessage)
 	for _, t := range resp.Topics {

@@ -65,15 +65,23 @@ func planSetting(k *connection, s *step) (any, error) {
 	return settingPlan{Old: before[s.Setting], New: after[s.Setting], Warnings: warnings, Expiry: planExpiry(l, before, after)}, nil
 }
 
-func setSetting(k *connection, s *step) error {
+func setSetting(k *connection, s *step) (string, error) {
 	now, err := settingsOf(k, s)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if now[s.Setting] != s.Old {
-		return refuse(http.StatusConflict, "the value has changed since the plan was made, so it was not set")
+		return "", refuse(http.StatusConflict, "the value has changed since the plan was made, so it was not set")
 	}
-	return alterConfigs(k, s.settingRequest())
+	return changeSetting(k, s)
+}
+
+func changeSetting(k *connection, s *step) (string, error) {
+	value := cmp.Or(s.Value, "nothing")
+	if s.Default {
+		value = "the brokers' default"
+	}
+	return fmt.Sprintf("Set %s of %s to %s.", s.Setting, s.Topic, value), changeError(alterConfigs(k, s.settingRequest()))
 }
 
 func (s *step) settingRequest() *kmsg.IncrementalAlterConfigsRequest {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/security/audit"
 )
 
@@ -24,15 +22,19 @@ type step struct {
 	Action     string
 	Node       kafka.BrokerID
 	Topic      string
-	Partition  int32
+	Partition  int32 // negative for all, or for that of a record's key
 	Partitions int32
 	Factor     int16
 	Replicas   []kafka.BrokerID
 	MinISR     int
 	Key        *string
 	Value      string
+	NullValue  bool
+	Headers    []struct{ Key, Value string }
 	Lab        string // the lab's action
 	Force      bool   // go on although it is not safe
+	// Permission only asks whether the ACLs allow the action.
+	Permission bool
 
 	Group   string
 	To      string // the kind of a reset's target
@@ -47,7 +49,8 @@ type step struct {
 // action has the question of highwater safe for a step, what carries the step out, or both.
 type action struct {
 	judge func(*safety.Cluster, *step) safety.Verdict
-	do    func(*connection, *step) error
+	// do returns the sentence that confirms the change.
+	do func(*connection, *step) (string, error)
 	// plan says what a step does, if highwater safe has no question for it.
 	plan func(*connection, *step) (any, error)
 	// local means that a standby takes the change too, because it doesn't copy what is changed.
@@ -60,9 +63,10 @@ var actions = map[string]action{
 	"reassign": {judge: func(c *safety.Cluster, s *step) safety.Verdict {
 		return safety.Reassign(c, []safety.Move{{Partition: s.partition(), Replicas: s.Replicas}})
 	}, do: reassign, local: true},
+	"cancel-move":   {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.CancelMove(c, s.partition()) }, do: cancelMove, local: true},
 	"min-isr":       {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.SetMinISR(c, s.MinISR, s.Topic) }, do: setMinISR},
 	"create-topic":  {do: createTopic},
-	"delete-topic":  {do: func(k *connection, s *step) error { return k.Admin.DeleteTopics([]string{s.Topic}) }},
+	"delete-topic":  {do: deleteTopic},
 	"produce":       {do: produce},
 	"reset-offsets": {plan: planReset, do: resetOffsets},
 	"set-setting":   {plan: planSetting, do: setSetting},
@@ -108,7 +112,7 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, v.needToken()
 	case change && s.Action == "lab" && c.opts.Lab != nil:
 		return struct{}{}, c.opts.Lab.Do(ctx, s.Lab, int(s.Node))
-	case (change && a.do == nil) || (!change && a.judge == nil && a.plan == nil):
+	case (change && a.do == nil) || (!change && a.judge == nil && a.plan == nil && !s.Permission):
 		return nil, refuse(http.StatusBadRequest, "unknown action %.40q", s.Action)
 	case a.do != nil && !a.local && !v.target.role.Serves():
 		return nil, refuse(http.StatusConflict, "%s", refusalOf(v.target.role))
@@ -118,6 +122,9 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		return nil, err
 	}
 	defer k.Close()
+	if s.Permission {
+		return denialOf(k, s)
+	}
 	if a.plan != nil || (a.judge != nil && !(change && s.Force)) {
 		leave, err := k.enterWhole()
 		if err != nil {
@@ -140,86 +147,59 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 			return nil, refuse(http.StatusConflict, "it is not safe: %s", verdict.Reasons[0].Text)
 		}
 	}
-	err = a.do(k, s)
+	done, err := a.do(k, s)
 	c.whole.forget(v.session)
 	c.opts.Log.Info("change from the console", "action", s.Action, "topic", audit.Quoted(s.Topic), "user", audit.Quoted(v.name), "address", v.address,
 		"forced", s.Force, "done", err == nil, "group", audit.Quoted(s.Group), "key", audit.Quoted(s.Setting))
-	return struct{}{}, err
+	return done, err
 }
 
-func createTopic(k *connection, s *step) error {
+func createTopic(k *connection, s *step) (string, error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = k.Admin.RequestTimeoutMillis()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: s.Topic, NumPartitions: cmp.Or(s.Partitions, -1), ReplicationFactor: cmp.Or(s.Factor, -1)}}
 	r, err := k.Admin.Controller("createTopics", req)
 	if err != nil {
-		return err
+		return "", changeError(err)
 	}
 	for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
 		err = cmp.Or(err, codeError(t.ErrorCode, t.ErrorMessage))
 	}
-	return err
+	if client.Denied(err) {
+		return "", refuse(http.StatusForbidden, "your ACLs don't allow this. It needs Create on the topic, or on the cluster")
+	}
+	return fmt.Sprintf("Created the topic %s.", s.Topic), changeError(err)
 }
 
-func setMinISR(k *connection, s *step) error {
+func deleteTopic(k *connection, s *step) (string, error) {
+	return fmt.Sprintf("Deleted the topic %s.", s.Topic), changeError(k.Admin.DeleteTopics([]string{s.Topic}))
+}
+
+func setMinISR(k *connection, s *step) (string, error) {
 	setting := step{Topic: s.Topic, Setting: minISRKey, Value: strconv.Itoa(s.MinISR)}
-	return alterConfigs(k, setting.settingRequest())
+	return changeSetting(k, &setting)
 }
 
-func reassign(k *connection, s *step) error {
+func reassign(k *connection, s *step) (string, error) {
+	target := append([]int32{}, clusterview.ConvertIDs[int32](s.Replicas)...) // nil would cancel a move
+	return fmt.Sprintf("Began to move %s to the brokers %v.", s.partition(), target), changeError(setTarget(k, s, target))
+}
+
+func cancelMove(k *connection, s *step) (string, error) {
+	return fmt.Sprintf("Cancelled the move of %s.", s.partition()), changeError(setTarget(k, s, nil))
+}
+
+func setTarget(k *connection, s *step, replicas []int32) error {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.TimeoutMillis = k.Admin.RequestTimeoutMillis()
-	// The list is never null, which would cancel a move.
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: s.Topic,
-		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: s.Partition, Replicas: clusterview.ConvertIDs[int32](s.Replicas)}}}}
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: s.Partition, Replicas: replicas}}}}
 	r, err := k.Admin.Controller("alterPartitionReassignments", req)
 	if err != nil {
 		return err
 	}
 	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
 	err = codeError(resp.ErrorCode, resp.ErrorMessage)
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))
-		}
-	}
-	return err
-}
-
-// produce writes one record with acks=all. It doesn't retry, so that the user sees every refusal.
-func produce(k *connection, s *step) error {
-	l, err := k.layout([]string{s.Topic})
-	if err != nil {
-		return err
-	}
-	for _, t := range l.topics {
-		err = cmp.Or(err, codeError(t.ErrorCode, nil))
-	}
-	leader, exists := l.leaders[s.partition()]
-	if err != nil {
-		return err
-	} else if !exists {
-		return fmt.Errorf("topic %s has no partition %d", s.Topic, s.Partition)
-	} else if l.links[leader] == nil {
-		return fmt.Errorf("%s has no leader", s.partition())
-	}
-	var key []byte
-	if s.Key != nil {
-		key = []byte(*s.Key)
-	}
-	builder := record.NewBuilder(record.DefaultBatchOptions(0))
-	builder.Append(time.Now().UnixMilli(), key, []byte(s.Value))
-	batch, err := builder.Build()
-	if err != nil {
-		return err
-	}
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, k.Admin.RequestTimeoutMillis()-500
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: s.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: s.Partition, Records: batch}}}}
-	resp, err := ask[*kmsg.ProduceResponse](k, l.links[leader], client.AtMost{Request: req, Version: 12}) // the last one with names
-	if err != nil {
-		return fmt.Errorf("the record may or may not be written: %w", err)
-	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))

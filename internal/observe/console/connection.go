@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
@@ -53,7 +54,11 @@ func (v *visitor) connectWithin(ctx context.Context, limit time.Duration) (*conn
 		return nil, err
 	}
 	opts := []kgo.Opt{kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return t.dial(ctx, addr, secured, v.keys != nil && v.sasl == nil)
+		conn, err := t.dial(ctx, addr, secured, v.keys != nil && v.sasl == nil)
+		if err != nil {
+			return nil, inPlainWords(addr, err)
+		}
+		return plainConn{conn, addr}, nil
 	})}
 	if v.sasl != nil {
 		opts = append(opts, kgo.SASL(v.sasl))
@@ -110,8 +115,13 @@ func (k *connection) topicLayout(name string) (*layout, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(l.topics) == 0 {
+		return nil, fmt.Errorf("the broker's answer lacks the topic %s", name)
+	}
 	for _, t := range l.topics {
-		if err := codeError(t.ErrorCode, nil); err != nil {
+		if t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+			return nil, fmt.Errorf("there is no topic %s", name)
+		} else if err := codeError(t.ErrorCode, nil); err != nil {
 			return nil, fmt.Errorf("topic %s: %w", name, err)
 		}
 	}

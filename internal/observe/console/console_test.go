@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"fmt"
+	"net"
 	"net/http/httptest"
 	"net/netip"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -132,14 +134,43 @@ func TestLoginsDontEvictOthers(t *testing.T) {
 func TestPayload(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := fmt.Sprint(*newPayload([]byte(in), 8)); got != want {
+		if got := fmt.Sprint(*newPayload([]byte(in), 8, []byte("match"))); got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
 		}
 	}
-	f("a\tb", "{a\tb false 3 false}")
-	f("1234567ü", "{1234567 false 9 true}")
-	f("\x00\x01\x02", "{0001 true 3 true}")
-	f("\xff", "{ff true 1 false}")
+	f("a\tb", "{a\tb false 3 false 0}")
+	f("1234567ü", "{1234567 false 9 true 0}")
+	f("\x00\x01\x02", "{0001 true 3 true 0}")
+	f("\xff", "{ff true 1 false 0}")
+	f("caf\xe9 \x00ok", "{caf\U0010ffe9 \x00ok false 8 false 0}")
+	f("a\U0010ffe9", "{a\U0010fff4\U0010ff8f\U0010ffbf\U0010ffa9 false 5 false 0}")
+	f("0123456789 match 0123", "{match 01 false 21 true 11}")
+}
+
+func TestPartitionOfKey(t *testing.T) {
+	// Java's murmur2 of "foobar" is -790332482, and of "abc" 479470107.
+	if a, b := partitionFor([]byte("foobar"), 1000), partitionFor([]byte("abc"), 1000); a != 166 || b != 107 {
+		t.Errorf("got %d and %d", a, b)
+	}
+}
+
+func TestLiveStreamShowsEveryPartition(t *testing.T) {
+	found := map[int32][]messageRow{0: make([]messageRow, 50), 1: make([]messageRow, 3)}
+	if dropped := keepNewest(found, 10); dropped != 43 || len(found[0]) != 7 || len(found[1]) != 3 {
+		t.Errorf("dropped %d, and kept %d and %d", dropped, len(found[0]), len(found[1]))
+	}
+}
+
+func TestOutcomeOfChange(t *testing.T) {
+	for err, unknown := range map[error]bool{
+		inPlainWords("b:1", net.ErrClosed):                     true,
+		codeError(kerr.NotEnoughReplicasAfterAppend.Code, nil): true,
+		codeError(kerr.NotEnoughReplicas.Code, nil):            false,
+	} {
+		if text := changeError(err).Error(); strings.Contains(text, "outcome is unknown") != unknown || strings.Contains(text, "closed network") {
+			t.Error(text)
+		}
+	}
 }
 
 // A small batch may hold a huge record. The console skips it, and goes on in the next reading.

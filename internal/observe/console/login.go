@@ -156,7 +156,7 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 		v.nameOwner(ctx)
 	}
 	c.opts.Log.Info("login to the console", "user", audit.Quoted(v.name), "address", r.RemoteAddr)
-	return map[string]string{"token": c.sessions.add(v.identity)}, nil
+	return map[string]string{"token": c.replaceSession(r, v.identity)}, nil
 }
 
 func (c *Console) loginWithToken(r *http.Request, t *Target, body []byte) (any, error) {
@@ -171,7 +171,13 @@ func (c *Console) loginWithToken(r *http.Request, t *Target, body []byte) (any, 
 	id := anonymous
 	id.byToken = true
 	c.opts.Log.Info("login to the console", "user", audit.Quoted(id.name), "address", r.RemoteAddr)
-	return map[string]string{"token": c.sessions.add(id)}, nil
+	return map[string]string{"token": c.replaceSession(r, id)}, nil
+}
+
+// replaceSession ends the session that a browser had, which its other tabs may still use.
+func (c *Console) replaceSession(r *http.Request, id identity) (token string) {
+	c.sessions.remove(r.Header.Get(sessionHeader))
+	return c.sessions.add(id)
 }
 
 // verify returns nil if a broker accepts the visitor's credentials.

@@ -39,6 +39,11 @@ func clientsView(query url.Values) (view, error) {
 		return onlyLooked || !strings.Contains(strings.ToLower(fmt.Sprintln(c.ClientID, c.User, c.Address, c.Software)), part)
 	}
 	return func(k *connection) (any, time.Duration, error) {
+		if q.Topic != "" {
+			if _, err := k.topicLayout(q.Topic); err != nil {
+				return nil, 0, err
+			}
+		}
 		all, err := k.Clients(q, brokers...)
 		if err != nil {
 			return nil, 0, err

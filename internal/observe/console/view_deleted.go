@@ -1,13 +1,16 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/api/calls"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 )
@@ -52,9 +55,13 @@ func deletedView(url.Values) (view, error) {
 
 // protect adds to each topic the pattern that protects it.
 func (d *diagnosis) protect(rows []topicRow) []topicRow {
-	p, _ := undelete.NewProtection(d.Safeguards.Value(safeguard.ProtectedTopicsKey).List)
+	patterns := d.Safeguards.Value(safeguard.ProtectedTopicsKey).List
+	p, _ := undelete.NewProtection(patterns)
 	for i := range rows {
 		rows[i].Protected = p.Match(rows[i].Name)
+		if name := rows[i].Name; kafka.IsInternalTopic(name) && !slices.Contains(patterns, undelete.Release(name)) {
+			rows[i].Protected = cmp.Or(rows[i].Protected, name)
+		}
 	}
 	return rows
 }

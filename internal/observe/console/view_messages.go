@@ -1,17 +1,13 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/hex"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/duration"
@@ -31,6 +27,7 @@ const (
 
 // messagesPage has a page of records. In a live stream, it has only the new ones.
 type messagesPage struct {
+	TopicID    string       `json:"topicId"` // another one means that the topic was created again
 	Partitions int          `json:"partitions"`
 	Messages   []messageRow `json:"messages"` // the oldest first
 	// Next is the parameter offsets of the following page, or "" at the end.
@@ -60,31 +57,9 @@ type headerRow struct {
 	Value *payload `json:"value"`
 }
 
-// payload is the beginning of some bytes: as text if they are text, and otherwise in hex.
-type payload struct {
-	Text   string `json:"text"`
-	Binary bool   `json:"binary"`
-	Size   int    `json:"size"`
-	Cut    bool   `json:"cut"`
-}
-
-func newPayload(b []byte, most int) *payload {
-	if b == nil {
-		return nil
-	}
-	n := min(len(b), most)
-	for back := 0; back < utf8.UTFMax-1 && n < len(b) && !utf8.RuneStart(b[n]); back++ {
-		n--
-	}
-	if utf8.Valid(b[:n]) && !bytes.ContainsFunc(b[:n], func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }) {
-		return &payload{Text: string(b[:n]), Size: len(b), Cut: n < len(b)}
-	}
-	n = min(len(b), most/4)
-	return &payload{Text: hex.EncodeToString(b[:n]), Binary: true, Size: len(b), Cut: n < len(b)}
-}
-
-func newMessage(partition int32, b record.Batch, r *record.Record, f fate) messageRow {
-	m := messageRow{Partition: partition, Offset: int64(r.Offset), Time: r.Timestamp, Key: newPayload(r.Key, keyBytes), Value: newPayload(r.Value, valueBytes),
+// newMessage shows a long value from where it has wanted, which may be empty.
+func newMessage(partition int32, b record.Batch, r *record.Record, f fate, wanted []byte) messageRow {
+	m := messageRow{Partition: partition, Offset: int64(r.Offset), Time: r.Timestamp, Key: newPayload(r.Key, keyBytes, wanted), Value: newPayload(r.Value, valueBytes, wanted),
 		Headers: []headerRow{}, Epoch: int32(b.PartitionLeaderEpoch()), Codec: b.Codec().String(), Producer: int64(b.ProducerID()), Transactional: b.Transactional(), Fate: f}
 	if b.Control() {
 		kind, _ := record.ParseControlKey(r.Key)
@@ -93,7 +68,7 @@ func newMessage(partition int32, b record.Batch, r *record.Record, f fate) messa
 	for key, value := range r.Headers.All() {
 		m.HeaderCount++
 		if m.HeaderCount <= mostHeaders {
-			m.Headers = append(m.Headers, headerRow{newPayload(key, keyBytes), newPayload(value, keyBytes)})
+			m.Headers = append(m.Headers, headerRow{newPayload(key, keyBytes, nil), newPayload(value, keyBytes, wanted)})
 		}
 	}
 	return m
@@ -107,7 +82,8 @@ type browser struct {
 	time, offset int64 // -1 if not given
 	offsets      map[int32]int64
 
-	sent map[int32]int64 // where a live stream continues
+	topicID kafka.TopicID
+	sent    map[int32]int64 // where a live stream continues
 	// omitted has the latest notes on records that a live stream has passed over. Each reading
 	// replaces the page's notes, so they would otherwise vanish after a second.
 	omitted []string
@@ -135,7 +111,10 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	page, keys := &messagesPage{Partitions: len(l.leaders), Notes: []string{}}, client.SortedPartitions(l.leaders)
+	if id := kafka.TopicID(l.topics[0].TopicID); id != b.topicID {
+		b.topicID, b.sent, b.omitted = id, map[int32]int64{}, nil
+	}
+	page, keys := &messagesPage{TopicID: b.topicID.String(), Partitions: len(l.leaders), Notes: []string{}}, client.SortedPartitions(l.leaders)
 	if b.partition >= int64(len(keys)) {
 		return nil, 0, fmt.Errorf("topic %s has no partition %d; its last one is %d", b.topic, b.partition, len(keys)-1)
 	} else if b.partition >= 0 {
@@ -162,7 +141,7 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 			if len(found[key.Partition]) == each {
 				return false
 			}
-			found[key.Partition] = append(found[key.Partition], newMessage(key.Partition, batch, r, f))
+			found[key.Partition] = append(found[key.Partition], newMessage(key.Partition, batch, r, f, nil))
 			return true
 		})
 		if err != nil {
@@ -176,15 +155,32 @@ func (b *browser) read(k *connection) (any, time.Duration, error) {
 	if !b.live() {
 		page.Messages, page.Next = firstPage(found, before, all)
 		l.markOpen(b.topic, page.Messages)
+		if slices.ContainsFunc(page.Messages, func(m messageRow) bool { return m.Fate != "" && m.Fate != fateAborted }) {
+			return page, pauseFor(len(page.Messages)), nil // a transaction will end
+		}
 		return page, time.Minute, nil
 	}
 	for key, s := range all {
 		b.sent[key.Partition] = s.next
 	}
-	merged := merge(found, func(int32) bool { return false })
-	page.Messages, page.Skipped = merged[max(len(merged)-pageRecords, 0):], page.Skipped || len(merged) > pageRecords
+	dropped := keepNewest(found, pageRecords)
+	page.Messages, page.Skipped = merge(found, func(int32) bool { return false }), page.Skipped || dropped > 0
 	l.markOpen(b.topic, page.Messages)
-	return page, time.Second + duration.Of(len(merged), 10*time.Millisecond), nil
+	return page, time.Second + duration.Of(len(page.Messages)+dropped, 10*time.Millisecond), nil
+}
+
+// keepNewest shortens the longest lists, until all have most records together, or one each. It
+// doesn't go by timestamps, because those of one partition may be ahead.
+func keepNewest(found map[int32][]messageRow, most int) (dropped int) {
+	total := 0
+	for _, rows := range found {
+		total += len(rows)
+	}
+	for partitions := slices.Sorted(maps.Keys(found)); total-dropped > max(most, len(found)); dropped++ {
+		longest := slices.MaxFunc(partitions, func(a, b int32) int { return cmp.Compare(len(found[a]), len(found[b])) })
+		found[longest] = found[longest][1:]
+	}
+	return dropped
 }
 
 // spans returns what to read. A live stream reads the last records of each partition.

@@ -45,6 +45,7 @@ type searchPage struct {
 // search reads one partition after another, so that it needs one fetch at a time.
 type search struct {
 	topic       string
+	text        []byte
 	matches     func(*record.Record) bool
 	from, until int64 // timestamps; -1 if not given
 	// unordered means that records may be later than lateMillis.
@@ -68,7 +69,7 @@ type partitionSpan struct {
 func searchView(query url.Values, pace *searchPace) (view, error) {
 	var p parameters
 	s := &search{
-		topic: query.Get("topic"), unordered: query.Has("unordered"), pace: pace,
+		topic: query.Get("topic"), text: []byte(query.Get("text")), unordered: query.Has("unordered"), pace: pace,
 		from: p.number("from", query.Get("from")), until: p.number("until", query.Get("until")),
 		partition: p.number("partition", query.Get("partition")), offset: p.number("offset", query.Get("offset")),
 	}
@@ -76,7 +77,7 @@ func searchView(query url.Values, pace *searchPace) (view, error) {
 		return nil, refuse(http.StatusBadRequest, "the range of time ends before it begins")
 	}
 	var err error
-	s.matches, err = matcherOf(query.Get("by"), query.Get("text"))
+	s.matches, err = matcherOf(cmp.Or(query.Get("by"), "text"), query.Get("text"))
 	return s.read, cmp.Or(p.err, err)
 }
 
@@ -162,7 +163,7 @@ func (s *search) step(page *searchPage) error {
 		bytes += int64(r.Size)
 		if !b.Control() && s.inRange(r.Timestamp) && s.matches(r) {
 			s.found++
-			page.Messages = append(page.Messages, newMessage(p.key.Partition, b, r, f))
+			page.Messages = append(page.Messages, newMessage(p.key.Partition, b, r, f, s.text))
 		}
 		return true
 	})

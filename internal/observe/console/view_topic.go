@@ -88,17 +88,11 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 // deniedOperations asks a broker what the user may do with a topic. An error only means less
 // evidence.
 func deniedOperations(k *connection, name string) []string {
-	req, denied := client.LookUpTopics(name), []string{}
-	req.IncludeTopicAuthorizedOperations = true
-	resp, err := k.Admin.Metadata("metadata", req)
-	if err != nil {
-		return denied
-	}
-	for _, t := range resp.Topics {
-		for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite} {
-			if t.ErrorCode == 0 && t.AuthorizedOperations&(1<<op) == 0 {
-				denied = append(denied, strings.ToLower(op.String()))
-			}
+	allowed, err := allowedOnTopic(k, name)
+	denied := []string{}
+	for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite} {
+		if err == nil && allowed&(1<<op) == 0 {
+			denied = append(denied, strings.ToLower(op.String()))
 		}
 	}
 	return denied

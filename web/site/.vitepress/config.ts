@@ -3,6 +3,7 @@
 import { posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { defineConfig, type MarkdownRenderer, type Plugin } from "vitepress";
+import { copyOnlyCommands } from "../commands";
 import { docs, isOnSite, otherPages, repository, routeOf, sidebar } from "../pages";
 
 /** Gives a heading the anchor that GitHub gives it, so that the same links work in both places. */
@@ -50,6 +51,7 @@ export default defineConfig({
     linkify: false, // and the URLs of examples
     anchor: { slugify },
     config: rewriteLinks,
+    codeTransformers: [copyOnlyCommands],
   },
   vite: { plugins: [vueFromHere] },
   themeConfig: {

@@ -1,5 +1,5 @@
-import { useEffect, useState } from "preact/hooks";
-import { readOnce, useWatch, type Watched } from "../api";
+import { useState } from "preact/hooks";
+import { usePoll, useWatch, type Watched } from "../api";
 import { Dialog, Field, Pending } from "../dialog";
 import { count, duration, firstFew, many, size } from "../format";
 import { go, groupAddress, topicAddress } from "../router";
@@ -20,8 +20,12 @@ function Trouble({ client: c }: { client: Client }) {
   return <span class="muted">{c.connections > 0 ? "Connected" : "Gone"}</span>;
 }
 
+const sameClient = (a: Client, b: Client) =>
+  a.clientId === b.clientId && a.user === b.user && a.address === b.address && a.listener === b.listener && a.software === b.software;
+
 function ClientTable({ label, rows, columns, empty }: { label: string; rows: Client[]; columns: Column<Client>[]; empty: string }) {
   const [open, setOpen] = useState<Client>();
+  const current = rows.find((c) => open && sameClient(c, open));
   const name: Column<Client> = {
     title: "Client",
     cell: (c) => (
@@ -46,7 +50,7 @@ function ClientTable({ label, rows, columns, empty }: { label: string; rows: Cli
           textColumn("Address", (c) => c.address, 18),
         ]}
       />
-      {open && <Details client={open} onClose={() => setOpen(undefined)} />}
+      {open && <Details client={current ?? open} outdated={!current} onClose={() => setOpen(undefined)} />}
     </>
   );
 }
@@ -61,9 +65,10 @@ function Uses({ title, uses, address }: { title: string; uses?: Use[]; address?:
   return <Table label={title} rows={uses} columns={columns} empty="" />;
 }
 
-function Details({ client: c, onClose }: { client: Client; onClose: () => void }) {
+function Details({ client: c, outdated, onClose }: { client: Client; outdated: boolean; onClose: () => void }) {
   return (
     <Dialog title={nameOf(c)} onClose={onClose}>
+      {outdated && <p class="notice warn">The client is no longer in the list, so this is outdated.</p>}
       <p class="muted">
         <bdi>{c.user}</bdi> at {c.address} · {c.software ?? "unknown software"} · {many(c.connections, "connection")} on {c.listener} ·
         brokers {c.brokers.join(", ")} · last request {ago(c.idleMs)}
@@ -183,9 +188,7 @@ export function TopicClients({ name }: { name: string }) {
 
 /** Asks once who uses a topic. */
 export function useTopicUsers(topic: string): Watched<Clients> {
-  const [answer, setAnswer] = useState<Watched<Clients>>({});
-  useEffect(() => readOnce<Clients>("clients", { topic }, () => true, setAnswer), [topic]);
-  return answer;
+  return usePoll<Clients>("clients", { topic }, () => 3000);
 }
 
 export function TopicUsers({ users: { data: page, error } }: { users: Watched<Clients> }) {

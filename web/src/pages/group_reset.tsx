@@ -27,8 +27,10 @@ export function ResetOffsets({ group, topics, onClose }: { group: string; topics
   const skipped = sum(rows?.map((r) => Math.max(r.skipped, 0)) ?? []);
   const again = sum(rows?.map((r) => Math.max(-r.skipped, 0)) ?? []);
   const run = () => change({ ...step, offsets: rows });
+  const override = skipped > 0 ? "Go on, although the group skips records" : undefined;
+  const plan = rows?.map((r) => r.from);
   return (
-    <Dialog title="Reset the offsets" action={{ label: "Reset", danger: skipped > 0, disabled: !rows, run }} onClose={onClose}>
+    <Dialog title="Reset the offsets" action={{ label: "Reset", override, step, plan, disabled: !rows, run }} onClose={onClose}>
       <Field label="Topic">
         <select value={topic} onChange={(e) => setTopic(e.currentTarget.value)}>
           <option value="">All in which the group has offsets</option>

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession, useWatch } from "../api";
-import { OnPrimary } from "../dialog";
+import { IfAllowed } from "../dialog";
 import { count, firstFew } from "../format";
 import { GroupCharts } from "../history/charts";
 import { groupAddress, topicAddress } from "../router";
@@ -79,9 +79,9 @@ export function GroupPage({ id }: { id: string }) {
           <Notes notes={page.notes} />
           <Gaps what="Groups" reasons={page.missing} />
           {resetting && (
-            <OnPrimary watched={watched} onClose={close}>
+            <IfAllowed watched={watched} onClose={close}>
               <ResetOffsets group={id} topics={topics} onClose={close} />
-            </OnPrimary>
+            </IfAllowed>
           )}
           {page.groups[0] ? (
             <Details group={page.groups[0]} page={page} />

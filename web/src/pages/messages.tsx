@@ -1,24 +1,34 @@
 import { useEffect, useState } from "preact/hooks";
-import { post, useSession, useWatch } from "../api";
-import { Dialog, Field, OnPrimary } from "../dialog";
+import { usePoll, useSession, useWatch } from "../api";
+import { Dialog, Field, IfAllowed } from "../dialog";
 import { count, localTime, moment, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, Table } from "../table";
 import type { Fate, Message, Messages, Payload } from "../types";
 import { Badge, Card, emptyOrUnknown, Notes, Page, type Tone } from "../ui";
+import { WriteRecord } from "./message_write";
 import { Tabs } from "./topic";
 
 const mostLive = 100;
 const place = (m: Message) => `${m.partition}:${m.offset}`;
 
+/** A record of a live stream, with the number of offsets just before it that the page doesn't show. */
+type Shown = Message & { leftOut?: number };
+
 /** Adds the new records of a live stream to those before. The newest comes first. */
-function useTail(data: Messages | undefined): Message[] {
-  const [tail, setTail] = useState<Message[]>([]);
+function useTail(data: Messages | undefined): Shown[] {
+  const [{ tail }, setState] = useState<{ tail: Message[]; topicId?: string }>({ tail: [] });
   useEffect(() => {
     const fresh = new Set(data?.messages.map(place));
-    setTail((old) => (data ? [...[...data.messages].reverse(), ...old.filter((m) => !fresh.has(place(m)))].slice(0, mostLive) : []));
+    setState((old) => {
+      const earlier = old.topicId === data?.topicId ? old.tail.filter((m) => !fresh.has(place(m))) : [];
+      return { tail: [...[...(data?.messages ?? [])].reverse(), ...earlier].slice(0, mostLive), topicId: data?.topicId };
+    });
   }, [data]);
-  return tail;
+  return tail.map((m, i) => {
+    const before = tail.slice(i + 1).find((older) => older.partition === m.partition);
+    return { ...m, leftOut: before && m.offset - before.offset - 1 };
+  });
 }
 
 function Preview({ payload }: { payload: Payload | null }) {
@@ -46,28 +56,29 @@ function FateBadge({ fate }: { fate: Fate }) {
   return <Badge tone={tone}>{label}</Badge>;
 }
 
-export const recordColumns = (show: (m: Message) => void): Column<Message>[] => [
-  { title: "Partition", number: true, cell: (m) => m.partition },
+export const recordColumns = (show: (m: Message) => void): Column<Shown>[] => [
+  { title: "Partition", number: true, width: 11, cell: (m) => m.partition },
   {
     title: "Offset",
-    width: 30, // also for a label
+    width: 24, // also for a label
     number: true,
     cell: (m) => (
       <>
-        {m.fate && <FateBadge fate={m.fate} />}{" "}
+        {(m.leftOut ?? 0) > 0 && <Badge tone="warn">after {count(m.leftOut)} left out</Badge>} {m.fate && <FateBadge fate={m.fate} />}{" "}
         <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => show(m)}>
           {m.offset}
         </button>
       </>
     ),
   },
-  { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
+  { title: "Key", width: 20, cell: (m) => !m.marker && <Preview payload={m.key} /> },
   {
     title: "Value",
+    width: 34,
     cell: (m) =>
       m.marker ? <Badge tone={m.marker === "ABORT" ? "warn" : "info"}>{m.marker} marker</Badge> : <Preview payload={m.value} />,
   },
-  { title: "Time", number: true, cell: (m) => <span class="muted">{moment(m.time)}</span> },
+  { title: "Time", number: true, width: 23, cell: (m) => <span class="muted">{moment(m.time)}</span> },
 ];
 
 export function MessagesPage({ name, query }: { name: string; query: URLSearchParams }) {
@@ -85,7 +96,8 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
   const { write } = useSession();
   const address = (more: Record<string, string>) => {
     setPaused(false);
-    return `${topicAddress(name)}/messages?${new URLSearchParams(Object.entries(more).filter(([, value]) => value))}`;
+    const search = `${new URLSearchParams(Object.entries(more).filter(([, value]) => value))}`;
+    return `${topicAddress(name)}/messages${search && `?${search}`}`;
   };
   return (
     <>
@@ -114,7 +126,7 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
               title={live ? "The newest records" : "Records, the oldest first"}
               aside={
                 <div class="buttons">
-                  {live && !paused && <Badge tone="good">{page.skipped ? "Live, leaving some out" : "Live"}</Badge>}
+                  {live && !paused && !watched.error && <Badge tone="good">{page.skipped ? "Live, leaving some out" : "Live"}</Badge>}
                   {live && (
                     <button type="button" onClick={() => setPaused(!paused)}>
                       {paused ? "Continue" : "Pause"}
@@ -140,11 +152,11 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
         )}
       </Page>
       {open === "write" && (
-        <OnPrimary watched={watched} onClose={close}>
+        <IfAllowed watched={watched} step={{ action: "produce", topic: name }} onClose={close}>
           <WriteRecord topic={name} onClose={close} />
-        </OnPrimary>
+        </IfAllowed>
       )}
-      {typeof open === "object" && <Details message={open} onClose={close} />}
+      {typeof open === "object" && <Details topic={name} message={open} onClose={close} />}
     </>
   );
 }
@@ -214,19 +226,28 @@ function indent(text: string): string {
   });
 }
 
+const partOf = (p: Payload) => (p.from > 0 ? `, only a part from byte ${count(p.from)} on` : p.cut ? ", only the beginning" : "");
+
 function Whole({ label, payload: p }: { label: string; payload: Payload | null }) {
   return (
     <div class="field">
       <span>
-        {label}{" "}
-        <span class="muted">{p ? `${size(p.size)}${p.binary ? ", in hex" : ""}${p.cut ? ", only the beginning" : ""}` : "null"}</span>
+        {label} <span class="muted">{p ? `${size(p.size)}${p.binary ? ", in hex" : ""}${partOf(p)}` : "null"}</span>
       </span>
       {p && p.size > 0 && <pre>{p.binary ? p.text.replace(/../g, "$& ") : indent(p.text)}</pre>}
     </div>
   );
 }
 
-export function Details({ message: m, onClose }: { message: Message; onClose: () => void }) {
+/** Follows a record whose transaction, or an older one, has not ended. */
+function CurrentFate({ topic, message: m }: { topic: string; message: Message }) {
+  const { data } = usePoll<Messages>("messages", { topic, partition: `${m.partition}`, offset: `${m.offset}` }, () => 2000);
+  const { fate } = data?.messages.find((now) => now.offset === m.offset) ?? m;
+  const [tone, , meaning] = fate ? fates[fate] : ["good", "", "Consumers with read_committed get this record now."];
+  return <p class={`notice ${tone}`}>{meaning}</p>;
+}
+
+export function Details({ topic, message: m, onClose }: { topic: string; message: Message; onClose: () => void }) {
   return (
     <Dialog title={`Offset ${m.offset} of partition ${m.partition}`} onClose={onClose}>
       <p class="muted">
@@ -234,37 +255,13 @@ export function Details({ message: m, onClose }: { message: Message; onClose: ()
         {m.producer >= 0 && ` · producer ${m.producer}`}
         {m.transactional && " · in a transaction"}
       </p>
-      {m.fate && <p class={`notice ${fates[m.fate][0]}`}>{fates[m.fate][2]}</p>}
+      {m.fate && <CurrentFate topic={topic} message={m} />}
       <Whole label="Key" payload={m.key} />
       <Whole label="Value" payload={m.value} />
       {[...m.headers.entries()].map(([i, h]) => (
         <Whole key={i} label={`Header ${h.key?.text}`} payload={h.value} />
       ))}
       {m.headerCount > m.headers.length && <p class="muted">and {count(m.headerCount - m.headers.length)} more headers</p>}
-    </Dialog>
-  );
-}
-
-function WriteRecord({ topic, onClose }: { topic: string; onClose: () => void }) {
-  const run = (form: FormData) =>
-    post("do", {
-      action: "produce",
-      topic,
-      partition: Number(form.get("partition")),
-      key: form.get("key") || null,
-      value: form.get("value"),
-    });
-  return (
-    <Dialog title="Write a record" action={{ label: "Write", run }} onClose={onClose}>
-      <Field label="Partition">
-        <input name="partition" type="number" min="0" max="2000000000" defaultValue="0" required />
-      </Field>
-      <Field label="Key">
-        <input name="key" placeholder="null" />
-      </Field>
-      <Field label="Value" hint="It is written with acks=all.">
-        <textarea name="value" rows={5} />
-      </Field>
     </Dialog>
   );
 }

@@ -163,7 +163,7 @@ function Results({ parameters }: { parameters: Record<string, string> }) {
           <p class="legend muted">The search of a partition ends at its first record that is two minutes newer than the range.</p>
         )}
       </Card>
-      {open && <Details message={open} onClose={() => setOpen(undefined)} />}
+      {open && <Details topic={parameters.topic ?? ""} message={open} onClose={() => setOpen(undefined)} />}
     </>
   );
 }

@@ -1,14 +1,14 @@
 import { useState } from "preact/hooks";
-import { change, useSession, useWatch } from "../api";
-import { Dialog, Field, type Judgement, OnPrimary, Safety, useJudgement } from "../dialog";
-import { count, duration, firstFew, many, size, sum } from "../format";
+import { useSession, useWatch } from "../api";
+import { IfAllowed } from "../dialog";
+import { count, firstFew, many, size, sum } from "../format";
 import { TopicCharts } from "../history/charts";
-import { go, topicAddress } from "../router";
+import { topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
 import { Answer, Badge, Card, matches, Notes, Page, Search, Stat, stateName } from "../ui";
-import { TopicUsers, useTopicUsers } from "./clients";
 import { aclTitles, textColumns } from "./security";
+import { DeleteTopic, Reassign, SetMinISR } from "./topic_changes";
 import { EditSetting } from "./topic_setting";
 import { Legend, replicasColumn, stateColumn } from "./topics";
 
@@ -63,26 +63,34 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
         }
       </Page>
       {topic && open === "min-isr" && (
-        <OnPrimary watched={watched} onClose={close}>
+        <IfAllowed watched={watched} step={{ action: "min-isr", topic: name }} onClose={close}>
           <SetMinISR topic={topic} onClose={close} />
-        </OnPrimary>
+        </IfAllowed>
       )}
       {topic && open === "delete" && (
-        <OnPrimary watched={watched} onClose={close}>
+        <IfAllowed watched={watched} step={{ action: "delete-topic", topic: name }} onClose={close}>
           <DeleteTopic
             topic={topic}
             tiered={!!watched.data?.partitions.some((p) => p.tier)}
             keeps={watched.data?.keepsDeleted ?? 0}
             onClose={close}
           />
-        </OnPrimary>
+        </IfAllowed>
       )}
       {setting && (
-        <OnPrimary watched={watched} onClose={closeSetting}>
+        <IfAllowed watched={watched} step={{ action: "set-setting", topic: name }} onClose={closeSetting}>
           <EditSetting topic={name} config={setting} onClose={closeSetting} />
-        </OnPrimary>
+        </IfAllowed>
       )}
-      {typeof open === "object" && <Reassign partition={open} onClose={close} />}
+      {typeof open === "object" && (
+        <IfAllowed step={{ action: "reassign" }} onClose={close}>
+          <Reassign
+            partition={open}
+            move={watched.data?.moves.find((m) => m.topic === name && m.partition === open.partition)}
+            onClose={close}
+          />
+        </IfAllowed>
+      )}
     </>
   );
 }
@@ -197,92 +205,5 @@ function Settings({ cluster: c, query, edit }: { cluster: Cluster; query: URLSea
         ]}
       />
     </Card>
-  );
-}
-
-/** The button of a step that highwater safe has judged. The server judges again unless it is forced. */
-function judged(label: string, step: object | null, { data: verdict, error }: Judgement) {
-  const force = !verdict?.safe;
-  const impossible = verdict?.reasons.some((r) => r.kind === "invalid" || r.kind === "impossible");
-  const answered = !!(verdict || error);
-  return {
-    label: force && answered ? `${label} anyway` : label,
-    danger: force && answered,
-    disabled: !answered || impossible,
-    run: () => change({ ...step, force }),
-  };
-}
-
-function SetMinISR({ topic, onClose }: { topic: Topic; onClose: () => void }) {
-  const [text, setText] = useState(`${topic.minIsr || 1}`);
-  const step = /^[1-9]\d{0,3}$/.test(text) ? { action: "min-isr", topic: topic.name, minIsr: Number(text) } : null;
-  const judgement = useJudgement(step);
-  return (
-    <Dialog title="Set min.insync.replicas" action={judged("Set it", step, judgement)} onClose={onClose}>
-      <Field label="Replicas that a write with acks=all needs">
-        <input type="number" min="1" value={text} onInput={(e) => setText(e.currentTarget.value)} />
-      </Field>
-      {step && <Safety step={`set it to ${text}`} judgement={judgement} />}
-      {step && step.minIsr < topic.minIsr && (
-        <p class="notice warn">An acknowledged record may then exist on only {many(step.minIsr, "node")}.</p>
-      )}
-    </Dialog>
-  );
-}
-
-function Reassign({ partition: p, onClose }: { partition: Partition; onClose: () => void }) {
-  const [text, setText] = useState(p.replicas.join(", "));
-  const words = text.split(/[\s,]+/).filter(Boolean);
-  const valid = words.length > 0 && words.every((word) => /^\d{1,9}$/.test(word));
-  const step = valid ? { action: "reassign", topic: p.topic, partition: p.partition, replicas: words.map(Number) } : null;
-  const judgement = useJudgement(step);
-  return (
-    <Dialog title={`Reassign ${p.topic}-${p.partition}`} action={judged("Reassign", step, judgement)} onClose={onClose}>
-      <Field
-        label="Brokers"
-        hint={`Their ids, the preferred leader first. Each new one copies ${p.tier ? "at most " : ""}${p.bytes > 0 ? size(p.bytes) : "the log"}, without a throttle.`}
-      >
-        <input value={text} onInput={(e) => setText(e.currentTarget.value)} />
-      </Field>
-      {step && <Safety step={`move it to ${words.join(", ")}`} judgement={judgement} />}
-    </Dialog>
-  );
-}
-
-function DeleteTopic({ topic, tiered, keeps, onClose }: { topic: Topic; tiered: boolean; keeps: number; onClose: () => void }) {
-  const [typed, setTyped] = useState("");
-  const users = useTopicUsers(topic.name);
-  const run = () => change({ action: "delete-topic", topic: topic.name }).then(() => go("topics"));
-  const kept = keeps > 0 && !["__consumer_offsets", "__transaction_state", "__share_group_state"].includes(topic.name);
-  if (topic.protected) {
-    return (
-      <Dialog title={`${topic.name} is protected`} onClose={onClose}>
-        <p>
-          It matches <code>{topic.protected}</code> in <code>highwater.protected.topics</code>. Change that config to delete it.
-        </p>
-      </Dialog>
-    );
-  }
-  return (
-    <Dialog
-      title={`Delete ${topic.name}`}
-      action={{
-        label: kept ? "Delete the topic" : "Delete for good",
-        danger: true,
-        disabled: typed !== topic.name || !(users.data || users.error),
-        run,
-      }}
-      onClose={onClose}
-    >
-      <p class="notice bad">
-        This deletes {topic.bytes > 0 ? `${size(topic.bytes)} of` : "all"} records in {many(topic.partitions, "partition")}, on all replicas
-        {tiered && ", and all records in remote storage"}.{" "}
-        {kept ? `For ${duration(keeps)}, highwater undelete can bring it back, unless a disk fills up.` : "It can't be undone."}
-      </p>
-      <TopicUsers users={users} />
-      <Field label="Type the topic's name">
-        <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />
-      </Field>
-    </Dialog>
   );
 }

@@ -22,16 +22,18 @@ export function EditSetting({ topic, config, onClose }: { topic: string; config:
   return (
     <Dialog
       title={`Set ${config.name}`}
-      action={{ label: danger ? "Set it anyway" : "Set it", danger, disabled: !plan, run }}
+      action={{
+        label: danger ? "Set it anyway" : "Set it",
+        override: danger ? "Go on, although records can be lost" : undefined,
+        step,
+        plan: [plan?.old, plan?.warnings, plan?.expiry?.groups.map((g) => g.id)], // the counts change with every record
+        disabled: !plan,
+        run,
+      }}
       onClose={onClose}
     >
       <Field label="New value">
-        <input
-          value={value}
-          disabled={inherit}
-          onInput={(e) => setValue(e.currentTarget.value)}
-          onKeyDown={(e) => danger && e.key === "Enter" && e.preventDefault()}
-        />
+        <input value={value} disabled={inherit} onInput={(e) => setValue(e.currentTarget.value)} />
       </Field>
       {config.own && (
         <label class="switch">

@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { change, useSession, useWatch } from "../api";
-import { Dialog, Field, OnPrimary } from "../dialog";
+import { Dialog, Field, IfAllowed } from "../dialog";
 import { count, many, size } from "../format";
 import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table } from "../table";
@@ -76,9 +76,9 @@ export function Topics({ query }: { query: URLSearchParams }) {
         }}
       </Page>
       {creating && (
-        <OnPrimary watched={watched} onClose={close}>
+        <IfAllowed watched={watched} onClose={close}>
           <CreateTopic onClose={close} />
-        </OnPrimary>
+        </IfAllowed>
       )}
     </>
   );
