@@ -56,7 +56,7 @@ test("a search can be cancelled", async () => {
 
 test("a search names a missing topic", async () => {
   await page.goto(`${dev.url}topics/missing/search?by=text&text=4711`);
-  await see(page, "Topic missing:");
+  await see(page, "There is no topic missing.");
   await lacks(page, /Search on|None so far/);
   await inspect(page, "search-broken");
 });

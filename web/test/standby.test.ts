@@ -64,7 +64,7 @@ test("is it safe to promote?", async (t) => {
       (await page.request.post(`${west.url}console/api/${name}`, { data, headers: { "Highwater-Console": session } })).text();
     for (const action of ["create-topic", "delete-topic", "produce", "min-isr", "set-setting", "reset-offsets"])
       assert.match(await call("do", { action, topic: "orders", setting: "retention.ms" }), /^This cluster is not the primary/, action);
-    assert.match(await call("do", { action: "reassign", topic: "orders", replicas: [2] }), /^\{\}/);
+    assert.match(await call("do", { action: "reassign", topic: "orders", replicas: [2] }), /Began to move/);
   });
   await t.test("a standby doesn't know the primary's groups and clients", async () => {
     for (const address of ["groups", "groups?id=g", "transactions", "topics/orders/clients"]) {
