@@ -91,8 +91,12 @@ func (r *reader) resource(v value, depth int) {
 	}
 	kind, api := r.text(m.fields["kind"]), r.text(m.fields["apiVersion"])
 	group, _, _ := strings.Cut(api, "/")
-	isForeign := api != "" && strings.Contains(api, "/") && !strings.Contains(group, "strimzi")
-	isLike := func(known string) bool { return strings.EqualFold(strings.TrimSuffix(kind, "s"), known) }
+	// A slip must be an error, because --prune would remove what is skipped.
+	isNear := func(word, known string) bool {
+		return config.Nearest(strings.ToLower(word), []string{strings.ToLower(known)}) != ""
+	}
+	isForeign := strings.Contains(api, "/") && !strings.Contains(group, "strimzi") && !isNear(group, apiGroup)
+	isLike := func(known string) bool { return isNear(kind, known) }
 	switch {
 	case kind == "List" || kind == topicKind+"List" || kind == userKind+"List":
 		r.only(m, "apiVersion", "kind", "metadata", "items")
