@@ -83,6 +83,12 @@ func TestApplyKnowsTheNodes(t *testing.T) {
 	}
 	f(resource("KafkaTopic", "a", ""), 0, "user node is in no file, but stays", "--prune", "n")
 	f(resource("KafkaUser", "node", ""), 1, "may be theirs", "--force")
+	f(resource("KafkaUser", "node", "authentication: {type: scram-sha-512}, authorization: {type: simple, acls: [{resource: {type: group, name: g}, operations: [Read]}]}"), 0, "now matches")
+	v.Expect("Completed", lookup("configs").Run, "--alter", "--user", "newt", "--add-config", "SCRAM-SHA-512=[password=p]")
+	f(resource("KafkaTopic", "a", ""), 1, "with --node-user", "--prune", "n", "--force")
+	f(resource("KafkaTopic", "a", ""), 0, "- user newt", "--prune", "n", "--node-user", "node")
+	f("", 1, "The files have no topic", "--prune", "a", "--force")
+	f(resource("KafkaUser", "node", ""), 1, "--node-user names it", "--force", "--node-user", "node")
 	first := resource("KafkaUser", "ANONYMOUS", "authorization: {type: simple, acls: [{resource: {type: cluster}, operations: [All]}]}")
 	f(first, 1, "locks out the nodes")
 	f(first, 0, "now matches", "--force")

@@ -97,6 +97,7 @@ balance @main --yes --leaders-only --exclude-broker 1 => nothing to do
 balance @main --yes --topic orders --replication-factor 1 --accept-outage orders => nothing to do
 drain @main --yes 1 --exclude-broker 7 => not a broker
 apply @main --yes --force {DIR}/teams.yaml --prune shop --secrets {DIR} --update-passwords --strimzi-cluster main => Nothing was changed (--dry-run)
+apply @main --yes {DIR}/teams.yaml --prune shop --node-user nobody => no such user has a password
 undelete @main --list --topic-id AAAAAAAAAAAAAAAAAAAAAg => No deleted topics
 undelete @main --yes --topic gone --force => Nothing was changed (--dry-run)
 undelete @main --yes --topic gone --as back => Nothing was changed (--dry-run)

@@ -31,6 +31,7 @@ type applier struct {
 	*command
 	yes, force, dryRun bool
 	secrets            string
+	nodeUsers          []string
 	throttle           int64
 	options            manifest.Options
 
@@ -103,6 +104,7 @@ func (a *applier) parseOptions() (err error) {
 	prune := a.Value("prune", "prefix", "Remove the topics and users that begin with this prefix and are in no file. Can be repeated.")
 	secrets := a.Value("secrets", "directory", "Where the passwords are: in USER/password, or in NAME/KEY of a secretKeyRef.")
 	update := a.Flag("update-passwords", "Also set the passwords of the users that have one.")
+	nodeUser := a.Value("node-user", "name", "The user as which the nodes log in, if they use SCRAM. It keeps its password, and others may lose theirs. Can be repeated.")
 	cluster := a.Value("strimzi-cluster", "name", "Skip the resources whose label strimzi.io/cluster has another name.")
 	throttle := a.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives new replicas.")
 	a.JSONFlag("Print the difference and the result as one JSON object, at the end. The text goes to standard error.")
@@ -111,6 +113,7 @@ func (a *applier) parseOptions() (err error) {
 	}
 	a.yes, a.force, a.dryRun = a.Has(yes), a.Has(force), a.Has(dry)
 	a.options = manifest.Options{Prune: a.All(prune), UpdatePasswords: a.Has(update)}
+	a.nodeUsers = a.All(nodeUser)
 	if a.secrets, err = a.Get(secrets); err != nil {
 		return err
 	}
@@ -150,7 +153,9 @@ func (a *applier) compare(o manifest.Options) (*state, *manifest.Plan, error) {
 	if err := s.readBrokers(); err != nil {
 		return nil, nil, err
 	}
-	s.Logins.Self = a.self
+	if a.needsUsers() {
+		s.Logins.Self, s.Logins.NodeUsers = a.self, a.nodeUsers
+	}
 	return s, manifest.NewPlan(a.files, &s.Cluster, o), nil
 }
 

@@ -18,6 +18,7 @@ type Logins struct {
 	MayAllowEveryone bool   // allow.everyone.if.no.acl.found is set, perhaps to false
 	// NodeMechanisms are those with which nodes may log in to each other.
 	NodeMechanisms []string
+	NodeUsers      []string // as the operator has named them
 }
 
 const (
@@ -28,7 +29,7 @@ const (
 // protects returns why a user must keep its credentials, or "".
 //
 // No request names the nodes' user. But a node needs ClusterAction. It has that ACL, or else it is
-// a super user, which needs no ACLs.
+// a super user, which needs no ACLs. guardNodes is for a super user that has some anyway.
 func (c *Cluster) protects(name string) string {
 	u := c.Users[name]
 	switch {
@@ -38,10 +39,34 @@ func (c *Cluster) protects(name string) string {
 		return ""
 	case coveredFromAnyHost(u.ACLs, clusterACL(kmsg.ACLOperationClusterAction)):
 		return hasClusterAction
-	case len(u.ACLs) == 0 && slices.ContainsFunc(u.Mechanisms, func(m string) bool { return slices.Contains(c.Logins.NodeMechanisms, m) }):
-		return "the nodes log in with SCRAM, and a user without ACLs may be theirs"
+	case slices.Contains(c.Logins.NodeUsers, name):
+		return "--node-user names it"
+	case len(u.ACLs) == 0 && slices.ContainsFunc(u.Mechanisms, c.Logins.mayBeOfNodes):
+		return "the nodes log in with SCRAM, and a user without ACLs may be theirs, unless --node-user names another"
 	}
 	return ""
+}
+
+// mayBeOfNodes reports whether any credential of a mechanism may be the one that the nodes use.
+func (l Logins) mayBeOfNodes(mechanism string) bool {
+	return len(l.NodeUsers) == 0 && slices.Contains(l.NodeMechanisms, mechanism)
+}
+
+// guardNodes lets --force override nothing, because a job that prunes topics always has that.
+func (p *planner) guardNodes() {
+	logins := p.cluster.Logins
+	for _, name := range logins.NodeUsers {
+		if u := p.cluster.Users[name]; u == nil || len(u.Mechanisms) == 0 {
+			p.Errors = append(p.Errors, fmt.Errorf("--node-user names %s, but no such user has a password; give it the username in the nodes' sasl.jaas.config", name))
+		}
+	}
+	i := slices.IndexFunc(p.Steps, func(s Step) bool {
+		return s.takesCredential() && logins.mayBeOfNodes(s.Mechanism) && p.cluster.protects(s.User) == ""
+	})
+	if i >= 0 {
+		p.Refusals = append(p.Refusals, fmt.Sprintf("The nodes log in with SCRAM, and the brokers don't say as whom. "+
+			"Before a user such as %s loses its password, name theirs with --node-user.", p.Steps[i].User))
+	}
 }
 
 func clusterACL(op kmsg.ACLOperation) ACL {
@@ -96,8 +121,11 @@ func (p *planner) guardAll() {
 		p.Doubts = append(p.Doubts, "The cluster doesn't say as which user this command runs. Check that it isn't one of those that lose something.")
 	}
 	if len(p.files.Topics)+len(p.files.Users)+len(p.files.idleTopics)+len(p.files.idleUsers) == 0 && len(p.Steps) > 0 {
-		p.Doubts = append(p.Doubts, "The files have no topic and no user, so --prune would remove all that it names.")
+		// A template that has failed prints nothing, and a job that prunes always has --force.
+		p.Refusals = append(p.Refusals, "The files have no topic and no user, so --prune would remove all that it names. "+
+			"Check the files and --strimzi-cluster. If you mean it, also apply a file with a topic or a user that stays.")
 	}
+	p.guardNodes()
 	if p.cluster.Logins.MayAllowEveryone {
 		p.guardOpenResources()
 	}

@@ -132,6 +132,9 @@ func drawWork(t *rapid.T) (c *Cluster, f *Files, o Options, steps []Step) {
 	c, o = drawCluster(t, false), Options{Prune: some(t, "a", "b")}
 	f = exported(t, drawCluster(t, false), "")
 	c.Logins.MayAllowEveryone, c.Logins.NodeMechanisms = pick(t, false, true), some(t, Scram512)
+	if u := c.Users["b"]; u != nil && u.Mechanisms != nil {
+		c.Logins.NodeUsers = some(t, "b")
+	}
 	for name, live := range c.Topics {
 		if want := f.Topics[name]; want != nil {
 			want.Partitions = max(want.Partitions, len(live.Replicas))

@@ -88,7 +88,7 @@ func TestPrune(t *testing.T) {
 	o := Options{Prune: []string{"a", "_"}}
 	paused := annotated(topicFile("a2", ""), "strimzi.io/managed: 'false'") + annotated(userFile("a2", ""), "strimzi.io/pause-reconciliation: 'true'")
 	expect(t, c, paused, o, "delete-topic a1, remove-acl CN=a1 b", "note: user admin is in no file, but stays")
-	expect(t, c, "", Options{Prune: []string{"b"}}, "remove-credential b, delete-topic b", "doubt: The files have no topic")
+	expect(t, c, "", Options{Prune: []string{"b"}}, "remove-credential b, delete-topic b", "refusal: The files have no topic")
 }
 
 func TestUsers(t *testing.T) {
@@ -134,6 +134,27 @@ func TestGuards(t *testing.T) {
 	expect(t, c, topicFile("a", "")+userFile("u", reads("a")), Options{}, "add-acl u a", "")
 	c.AddACL("User:*", topicACL("b", kmsg.ACLOperationDescribe))
 	expect(t, c, topicFile("a", "")+userFile("u", reads("a")), Options{}, "add-acl u a", "topic a locks this command out")
+}
+
+// The nodes' user may be a super user that has ACLs too, and then looks like any other.
+func TestNodesUserWithACLs(t *testing.T) {
+	c := clusterOf(t, userFile("node", scram+reads("a"))+userFile("team", scram+reads("a"))+userFile("idle", scram))
+	c.Logins.NodeMechanisms = []string{Scram512}
+	other, all := userFile("other", ""), Options{Prune: []string{"node", "team", "idle"}}
+	const refusal = "refusal: The nodes log in with SCRAM"
+	expect(t, c, other, Options{Prune: []string{"node"}}, "remove-credential node, remove-acl node a", refusal)
+	expect(t, c, userFile("node", reads("a")), Options{}, "remove-credential node", refusal)
+	expect(t, c, userFile("node", scram+reads("a")), Options{UpdatePasswords: true}, "update-password node", refusal)
+	expect(t, c, userFile("team", scram), Options{}, "remove-acl team a", "")
+
+	c.Logins.NodeUsers = []string{"node"}
+	expect(t, c, other, all, "remove-credential idle, remove-credential team, remove-acl team a", "note: user node is in no file, but stays")
+	expect(t, c, userFile("node", reads("a")), Options{}, "remove-credential node", "refusal: f.yaml, line 1: user node")
+	c.Logins.NodeUsers = []string{"nodes"}
+	expect(t, c, other, Options{}, "", "error: --node-user names nodes")
+
+	c.Logins.NodeUsers, c.Logins.NodeMechanisms = nil, []string{Scram256}
+	expect(t, c, other, Options{Prune: []string{"team"}}, "remove-credential team, remove-acl team a", "")
 }
 
 func TestWhatNeedsForce(t *testing.T) {
