@@ -155,11 +155,8 @@ func (f *flow) createTopics(ctx context.Context, c *cluster, topics []mirror.New
 		}
 		for _, t := range resp.Topics {
 			err := refusal(t.ErrorCode, t.ErrorMessage)
-			if i := slices.IndexFunc(some, func(n mirror.NewTopic) bool { return n.Name == t.Topic }); i >= 0 && errors.Is(err, fkerr.InvalidReplicationFactor) {
-				err = fmt.Errorf("%w Start more brokers, or set %s lower", err, some[i].FactorKey)
-			}
-			if isAny(err, fkerr.InvalidConfig, fkerr.PolicyViolation) {
-				err = fmt.Errorf("%w; add the config to the list in config.properties.exclude, or create the topic yourself", err)
+			if i := slices.IndexFunc(some, func(n mirror.NewTopic) bool { return n.Name == t.Topic }); i >= 0 {
+				err = withAdvice(err, some[i])
 			}
 			if err == nil {
 				f.log.Info("created a topic", "cluster", c.alias, "topic", t.Topic)
@@ -169,6 +166,20 @@ func (f *flow) createTopics(ctx context.Context, c *cluster, topics []mirror.New
 		}
 	}
 	return all
+}
+
+// withAdvice adds to the refusal of a topic what the mirror's file can do about it.
+func withAdvice(err error, t mirror.NewTopic) error {
+	const exclude = "add the config to the list in config.properties.exclude, or create the topic yourself"
+	switch {
+	case errors.Is(err, fkerr.InvalidReplicationFactor):
+		return fmt.Errorf("%w Start more brokers, or set %s lower", err, t.FactorKey)
+	case errors.Is(err, fkerr.PolicyViolation):
+		return fmt.Errorf("%w For another number of replicas, set %s, which is %d. Otherwise %s", err, t.FactorKey, t.ReplicationFactor, exclude)
+	case errors.Is(err, fkerr.InvalidConfig):
+		return fmt.Errorf("%w; %s", err, exclude)
+	}
+	return err
 }
 
 // configs returns the configs of the topics that it could describe, and joins the errors. With
