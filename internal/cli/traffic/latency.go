@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // latencyTest implements kafka-e2e-latency: it sends one record at a time and measures the time
@@ -168,6 +169,21 @@ func (t *latencyTest) run() error {
 	return errors.Join(err, a.AlterGroupOffsets(group, committed))
 }
 
+func createLatencyTopic(a *client.Admin, topic string, factor int16) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: 1, ReplicationFactor: factor}}
+	r, err := a.Controller("createTopics", req)
+	if err != nil {
+		return err
+	}
+	for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
+		if t.ErrorCode != 0 {
+			return client.CodeError(t.ErrorCode, t.ErrorMessage)
+		}
+	}
+	return nil
+}
+
 // ends returns the log end offsets of a topic's partitions, creating the topic if it doesn't exist.
 func (t *latencyTest) ends(a *client.Admin, topic string) (map[int32]int64, error) {
 	names, err := a.TopicNames()
@@ -176,17 +192,10 @@ func (t *latencyTest) ends(a *client.Admin, topic string) (map[int32]int64, erro
 	}
 	if !slices.Contains(names, topic) {
 		t.Env.Printf("Topic \"%s\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n", topic)
-		req := kmsg.NewPtrCreateTopicsRequest()
-		rt := kmsg.NewCreateTopicsRequestTopic()
-		rt.Topic, rt.NumPartitions, rt.ReplicationFactor = topic, 1, 1
-		req.Topics = append(req.Topics, rt)
-		r, err := a.Controller("createTopics", req)
-		if err == nil {
-			for _, res := range r.(*kmsg.CreateTopicsResponse).Topics {
-				if res.ErrorCode != 0 {
-					err = client.CodeError(res.ErrorCode, res.ErrorMessage)
-				}
-			}
+		err := createLatencyTopic(a, topic, 1)
+		if client.JavaCode(err) == kerr.PolicyViolation.Code {
+			t.Env.Println("The cluster refuses that. Will use the cluster's default replication factor")
+			err = createLatencyTopic(a, topic, -1)
 		}
 		if err != nil {
 			t.Env.Failf("Creation of topic %s failed\n", topic)
