@@ -165,10 +165,15 @@ func (d *DeadLetters) create(name string) error {
 	if !ok || len(resp.Topics) != 1 {
 		return kerr.NetworkException
 	}
-	if code := resp.Topics[0].ErrorCode; code != kerr.TopicAlreadyExists.Code {
-		return kerr.ForCode(code)
+	t := resp.Topics[0]
+	if t.ErrorCode == kerr.TopicAlreadyExists.Code {
+		return nil
 	}
-	return nil
+	err := kerr.ForCode(t.ErrorCode)
+	if refusal, refused := errors.AsType[*kerr.Error](err); refused && t.ErrorMessage != nil {
+		return refusal.With("%s", *t.ErrorMessage)
+	}
+	return err
 }
 
 // await returns the response to a request, or nil if there is none.

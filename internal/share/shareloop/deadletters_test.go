@@ -4,12 +4,27 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
+
+// The log must say which rule has refused the queue.
+func TestRefusedQueueKeepsTheCause(t *testing.T) {
+	d := &DeadLetters{life: t.Context()}
+	d.opts.Ask = func(_ kmsg.Request, _ time.Time, done func(kmsg.Response, error)) {
+		done(&kmsg.CreateTopicsResponse{Topics: []kmsg.CreateTopicsResponseTopic{{ErrorCode: kerr.PolicyViolation.Code, ErrorMessage: new("against the rule")}}}, nil)
+	}
+	if err := d.create("dlq.a"); kerr.Code(err) != kerr.PolicyViolation.Code || !strings.Contains(err.Error(), "against the rule") {
+		t.Error(err)
+	}
+}
 
 // TestQueue tests that a group can only write to topics that are meant for dead letters.
 func TestQueue(t *testing.T) {
