@@ -22,6 +22,8 @@ type Files struct {
 
 	cluster   string // the first label strimzi.io/cluster
 	clusterAt Place
+	// otherCluster is a label that OnlyCluster has skipped.
+	otherCluster string
 }
 
 // Place is a line of a file.

@@ -125,6 +125,9 @@ func (p *planner) guardAll() {
 		p.Refusals = append(p.Refusals, "The files have no topic and no user, so --prune would remove all that it names. "+
 			"Check the files and --strimzi-cluster. If you mean it, also apply a file with a topic or a user that stays.")
 	}
+	if f := p.files; f.otherCluster != "" && f.cluster == "" { // --prune would remove what was skipped
+		p.Errors = append(p.Errors, fmt.Errorf("no resource has the label strimzi.io/cluster=%s; check --strimzi-cluster, because some have %s", f.OnlyCluster, f.otherCluster))
+	}
 	p.guardNodes()
 	if p.cluster.Logins.MayAllowEveryone {
 		p.guardOpenResources()

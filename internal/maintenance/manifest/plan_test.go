@@ -184,3 +184,14 @@ func TestWhatNeedsForce(t *testing.T) {
 	f("", "4000", logs(6), true)
 	f("", "", logs(6), true)
 }
+
+func TestMistypedClusterPrunesNothing(t *testing.T) {
+	text := topicFile("a1, labels: {strimzi.io/cluster: live}", "") + topicFile("a2", "")
+	for name, errors := range map[string]int{"live": 0, "life": 1} {
+		f := &Files{OnlyCluster: name}
+		f.Read("f.yaml", []byte(text))
+		if p := NewPlan(f, clusterOf(t, text), Options{Prune: []string{"a"}}); len(p.Errors) != errors {
+			t.Errorf("%s: %v", name, p.Errors)
+		}
+	}
+}

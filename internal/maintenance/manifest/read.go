@@ -149,6 +149,7 @@ func (r *reader) metadata(v value) (h head, wanted bool) {
 	switch cluster := r.text(label); {
 	case cluster == "":
 	case r.OnlyCluster != "" && cluster != r.OnlyCluster:
+		r.otherCluster = cluster
 		return h, false
 	case r.cluster == "":
 		r.cluster, r.clusterAt = cluster, r.place(label)
