@@ -150,6 +150,7 @@ recover-records @ dir --print
 ! tiered rebuild @ --config SERVERS
 ! tiered resume @ --config f
 ! tiered adopt @ --config f
+! tiered take-over @ --config f
 tiered diverged @ --config f
 ! tiered diverged @ --config f --release
 ! producer-perf-test @ --topic t --producer-props acks=1 linger.ms=1

@@ -129,7 +129,9 @@ standby detach @standby --yes --force --leave-out orders => Nothing was changed 
 tiered rebuild @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg => no entry to write
 tiered resume @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg --offsets all --leader-epoch 0 --leave-groups => can't go on yet
 tiered diverged @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg --save {DIR}/diverged --release --leave-groups => keeps no records
-tiered adopt @empty --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --leave-out AAAAAAAAAAAAAAAAAAAAAg --topic-id {CLICKS} --partitions 1 --replication-factor 1 => Nothing was changed (--dry-run)
+tiered adopt @empty --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --leave-out AAAAAAAAAAAAAAAAAAAAAg --topic-id {CLICKS} --partitions 1 --replication-factor 1 --leader-epoch 0:0 => Nothing was changed (--dry-run)
+tiered take-over @main --config {DIR}/tiered.properties --yes => it owns its bucket
+tiered take-over @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg => for the whole bucket
 tiered adopt @empty --config {DIR}/tiered.properties --yes --topic clicks --partition 0 => name one whole topic
 
 mirror switch {DIR}/mm2.properties --yes --force --from A --to B --group shop => Nothing was changed (--dry-run)
@@ -297,6 +299,9 @@ func (w *dryWorld) state() map[string]string {
 		must.Succeed(w.t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, suffix) {
 				return nil // a temporary file may have gone
+			}
+			if d.Name() == "highwater-owner" { // the brokers renew their heartbeats
+				return fs.SkipDir
 			}
 			info, err := d.Info()
 			if err == nil && (d.IsDir() || info.Size() > 0 || suffix == "") {

@@ -60,10 +60,10 @@ func startTiered(t *testing.T, more ...string) *tieredTopic {
 	if err := os.Mkdir(root+"/.highwater", 0o777); err != nil {
 		t.Fatal(err)
 	}
-	c, disk := inMemory(t, append(more, withHTTP, "log.dirs=/m/a", "remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=50",
+	c, disk := inMemory(t, append([]string{withHTTP, "log.dirs=/m/a", "remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=50",
 		"remote.log.storage.manager.class.name="+plugIn+"RemoteStorageManager", "rsm.config.chunk.size=65536", "rsm.config.storage.root="+root,
 		"rsm.config.storage.backend.class="+plugIn+"storage.filesystem.FileSystemStorage", catalog+"num.partitions=2", catalog+"replication.factor=1",
-		"remote.fetch.max.wait.ms=20", "controller.quorum.fetch.timeout.ms=200", "log.segment.bytes=1048576")...)
+		"remote.fetch.max.wait.ms=20", "controller.quorum.fetch.timeout.ms=200", "log.segment.bytes=1048576"}, more...)...)
 	w := &tieredTopic{T: t, disk: disk, log: &logLines{t: t}, objects: root + "/t-*/0/*.log"}
 	var err error
 	if w.Store, err = storeconf.Open(c, budget.Budgets{}); err != nil {
@@ -145,6 +145,16 @@ func TestTieringOffAndOn(t *testing.T) {
 	w.set("remote.storage.enable=false")
 	w.awaitOffset(replica.EarliestTimestamp, 3)
 	w.awaitObjects(0)
+}
+
+// A leader can't wait for a catalogue that too few brokers can't create.
+func TestTieredWritesWithoutCatalog(t *testing.T) {
+	w := startTiered(t, "rlmm.config.remote.log.metadata.topic.replication.factor=3")
+	w.write(1, time.Now())
+	w.stop()
+	w.start(w.node.Config())
+	w.write(1, time.Now())
+	w.awaitRecord(1)
 }
 
 func TestRemoteDeletionsOff(t *testing.T) {

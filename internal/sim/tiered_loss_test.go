@@ -35,8 +35,8 @@ func TestUploadWithLaterStart(t *testing.T) {
 }
 
 var lossEndings = []func(*tiering){
-	(*tiering).loseConfirmed, (*tiering).loseAllButFollower, (*tiering).loseBehindFollower, (*tiering).dropWhileDown,
-	(*tiering).refuseOne, (*tiering).keepDiverged, (*tiering).loseEntries, (*tiering).restoreObject,
+	(*tiering).loseConfirmed, (*tiering).loseAllButFollower, (*tiering).loseBehindFollower, (*tiering).keepWhileDown,
+	(*tiering).refuseOne, (*tiering).keepDiverged, (*tiering).loseEntries, (*tiering).restoreObject, (*tiering).rotConfirmed,
 }
 
 func (m *tiering) stormWithLoss() {
@@ -78,18 +78,18 @@ func (m *tiering) uploadHas(id kafka.UUID, b *linkedBatch) bool {
 	return slices.ContainsFunc(m.tier.uploads[id], func(o record.Batch) bool { return bytes.Equal(o, b.Batch) })
 }
 
-// stored returns a finished segment with a batch whose objects exist, or nil.
+// stored returns a finished segment with a batch whose objects are intact, or nil.
 func (m *tiering) stored(b *linkedBatch) *tiered.Segment {
 	for _, s := range m.finishedFrom(b.LastOffset()) {
 		deletedBefore := b.LastOffset() < s.Epochs[0].Start // no reader gets it from this upload
-		if m.tier.objects[s.ID] != nil && m.uploadHas(s.ID, b) && !deletedBefore {
+		if o := m.tier.objects[s.ID]; o != nil && !o.rotten && m.uploadHas(s.ID, b) && !deletedBefore {
 			return s
 		}
 	}
 	return nil
 }
 
-// checkDropped checks that a broker has found a batch in the store, before it dropped its copy.
+// checkDropped checks that a broker has read a batch from the store, before it dropped its copy.
 func (m *tiering) checkDropped(n *raftNode, b *linkedBatch) {
 	for id := range m.tier.clients[n].found { // any order
 		if m.uploadHas(id, b) {
@@ -97,7 +97,7 @@ func (m *tiering) checkDropped(n *raftNode, b *linkedBatch) {
 		}
 	}
 	givenUp := m.givenUp != nil && m.givenUp.Overlaps(tieredmsg.Range{First: b.BaseOffset(), Last: b.LastOffset()})
-	require(givenUp || m.isReleased(b), "T9: n%d has dropped offset %d without finding it in the store", n.id, b.LastOffset())
+	require(givenUp || m.isReleased(b), "T9: n%d has dropped offset %d without reading it back", n.id, b.LastOffset())
 }
 
 // giveUpLost deletes the log up to the last record that neither the store nor a replica has.
@@ -213,14 +213,33 @@ func (m *tiering) loseBehindFollower() {
 	m.requireRemote(batches)
 }
 
-// dropWhileDown lets local retention go on without the store.
-func (m *tiering) dropWhileDown() {
+// keepWhileDown lets local retention wait for the store, however long that takes.
+func (m *tiering) keepWhileDown() {
 	batches := m.uploadAndKeep()
 	m.tier.storeDown = true
 	m.set("local.retention.bytes", 0)
-	m.sleep(5 * time.Second)
-	require(m.hasLocally(m.leader(), batches[0]), "T9: a short failure counts as an outage")
-	m.awaitDropped(batches[0].NextOffset(), m.brokers...)
+	m.sleep(40 * time.Second)
+	for _, n := range m.brokers {
+		require(m.hasLocally(n, batches[0]) && len(m.findings(n).Unverified) > 0, "T9: n%d doesn't wait for the store, or doesn't report it", n.id)
+	}
+	if m.oneIn(2) { // the way out for a disk that fills
+		m.deleteRecords(m.leader(), batches[15].NextOffset())
+		m.awaitDropped(batches[0].NextOffset(), m.brokers...)
+		batches = batches[16:]
+	}
+	m.tier.storeDown = false
+	m.requireRemote(batches)
+}
+
+// rotConfirmed damages an object that all replicas have found in the store, and still have.
+func (m *tiering) rotConfirmed() {
+	batches := m.uploadAndKeep()
+	s := m.stored(batches[m.rand.IntN(15)])
+	o := m.tier.objects[s.ID]
+	o.log[len(o.log)-1] ^= 1
+	o.rotten = true
+	m.set("local.retention.bytes", 0)
+	m.requireRemote(batches)
 }
 
 // refuseOne lets a working store fail for one segment, as S3 does for a missing object if the
@@ -231,7 +250,7 @@ func (m *tiering) refuseOne() {
 	m.set("local.retention.bytes", 0)
 	m.sleep(20 * time.Second)
 	for _, n := range m.brokers {
-		require(m.hasLocally(n, batches[0]) && len(m.findings(n).Unverified) > 0, "T9: n%d takes one refused object for an outage", n.id)
+		require(m.hasLocally(n, batches[0]) && len(m.findings(n).Unverified) > 0, "T9: n%d gives up a copy whose object is refused", n.id)
 	}
 	m.tier.refused, m.tier.bucketGone = nil, false
 	m.requireRemote(batches)
@@ -345,7 +364,7 @@ func tieredLossMutants(caughtBy mutantAdder) {
 		retention = "tiered/retention.go"
 	)
 	f := caughtBy(tieredEnding((*tiering).loseConfirmed))
-	f("final", "an upload is verified again before the local copy goes", confirm, "down && !a.at", "(down || true) && !a.at")
+	f("final", "an upload is verified again before the local copy goes", confirm, "a.final && p.From", "!a.at.IsZero() && p.From")
 	f("again", "a missing segment is uploaded again", "tiered/remote/upload.go", "len(lost) > 0 &&", "false &&")
 	f("other-upload", "a reader turns to the other upload", missing, "m.setMissing(seg, true)\n\t\treturn", "return")
 
@@ -354,18 +373,17 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f("replacement", "a replacement isn't taken for abandoned", "tiered/remote/delete.go", "m.withoutReplacements(ctx, k, obsolete)", "obsolete")
 
 	f = caughtBy(tieredEnding((*tiering).loseBehindFollower))
-	f("skip", "a follower verifies its records before it skips ahead", "tiered/remote/prefix.go", "v, r[0], r[1])", "v, r[0], r[0])")
+	f("skip", "a follower verifies its records before it skips ahead", "tiered/remote/prefix.go", "q.Start), q.At.Offset, m.readBack)", "q.Start), 0, m.readBack)")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
 	f("own-store", "a follower with another store uploads nothing", missing, "missing.Broker == m.o.ID", "true")
 
-	f = caughtBy(tieredEnding((*tiering).dropWhileDown))
-	f("down", "the earlier answer counts while the store is down", confirm, "down && !a.at", "down && false && !a.at")
-	f("brief", "a short failure is no outage", confirm, ">= downAfter", ">= 0")
+	f = caughtBy(tieredEnding((*tiering).keepWhileDown))
+	f("down", "a store that fails confirms nothing", confirm, "if err != nil {\n\t\t\t\tdelete(", "if isAnswer(err) && err != nil {\n\t\t\t\tdelete(")
 
-	f = caughtBy(tieredEnding((*tiering).refuseOne))
-	f("bucket-gone", "a refusal of all objects is no outage", confirm, "errors.Is(err, tiered.ErrRefused)", "errors.Is(nil, tiered.ErrRefused)")
-	f("refused", "one refused object is no outage", confirm, "q.final && m.answersOthers", "false && m.answersOthers")
+	f = caughtBy(tieredEnding((*tiering).rotConfirmed))
+	f("read-back", "an object is read whole before the local copy goes", confirm, "check = m.readBack", "check = m.verify")
+	f("rotten", "a damaged object is uploaded again", confirm, "m.noteDamage(seg, seg.Start, err)", "")
 
 	f = caughtBy(tieredEnding((*tiering).restoreObject))
 	f("restored", "a restored object is noticed", missing, "m.setMissing(seg, err != nil)", "m.setMissing(seg, err != nil || seg.Missing)")

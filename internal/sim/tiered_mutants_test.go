@@ -68,7 +68,7 @@ func tieredMutants(caughtBy mutantAdder) {
 	f("hole", "only deleted records are out of range", read, "offset < k.DeletedEnd()", "true")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
-	f("found", "a replica looks for an upload itself", "tiered/remote/confirm.go", "confirmed && p.From", "(confirmed || true) && p.From")
+	f("found", "a replica looks for an upload itself", "tiered/remote/confirm.go", "a.final && p.From", "p.From")
 
 	f = caughtBy(tieredEnding((*tiering).reuseOffsets))
 	f("later-leader", "an old leader leaves a later one's segments", retention, " && s.Epochs[len(s.Epochs)-1].Epoch <= leader", "")

@@ -16,7 +16,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/metadata/undeleteplan"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
 	"github.com/highwater/highwater/internal/tiered/remote"
@@ -76,11 +75,9 @@ func (m *tiering) noteUpload(before, after *tiered.Segment) {
 	}
 }
 
-// checkReuse checks an append. A leader may miss an upload that finishes after its election, or
-// give up waiting for the catalogue.
+// checkReuse checks an append. A leader may miss an upload that finishes after its election.
 func (m *tiering) checkReuse(n *raftNode, b *linkedBatch, epoch kafka.LeaderEpoch) {
-	impatient := m.tier.failOneIn > 0 && m.Now.Sub(m.elected[m.began]) >= replica.HoldPatience/2
-	if m.leads != n.id || epoch < m.began || impatient || !n.tiered().Log().Tier().On() {
+	if m.leads != n.id || epoch < m.began || !n.tiered().Log().Tier().On() {
 		return
 	}
 	for _, s := range m.finishedFrom(b.BaseOffset()) {
@@ -217,6 +214,77 @@ func (m *tiering) learnMarkers(log *storage.Log) {
 	}
 }
 
+func TestTieredWaits(t *testing.T) {
+	for _, ending := range []func(*tiering){(*tiering).awaitCatalog, (*tiering).awaitStore, (*tiering).startAsCopy} {
+		sweep(t, 3, tieredEnding(ending))
+	}
+}
+
+// holdsWrites checks that the leader takes no write for a while, however often a producer tries.
+func (m *tiering) holdsWrites() (n *raftNode) {
+	for range 40 {
+		m.sleep(time.Second)
+		n = m.leader()
+		if n.tiered() != nil {
+			end := n.tiered().Log().EndOffset()
+			m.produce(n, plainProducer, false)
+			require(n.tiered().Log().EndOffset() == end, "T14: n%d takes a write without its comparison", n.id)
+		}
+	}
+	return n
+}
+
+// awaitCatalog restarts all replicas while the catalogue can't be read.
+func (m *tiering) awaitCatalog() {
+	m.producePlain(5)
+	m.halt(m.brokers...)
+	m.tier.catalogDown = true
+	m.boot(m.brokers...)
+	require(m.findings(m.holdsWrites()).NoCatalog, "T14: the wait for the catalogue isn't reported")
+	m.tier.catalogDown = false
+	m.producePlain(1)
+}
+
+// awaitStore gives the leader an empty log, while the store is down and the catalogue is empty.
+func (m *tiering) awaitStore() {
+	m.tier.storeDown = true
+	m.halt(m.brokers...)
+	m.loseFirstRecords(len(m.tier.catalog))
+	m.emptyBrokers()
+	m.until("a leader", func() bool { return m.state().Leader != kafka.NoBroker })
+	require(m.findings(m.holdsWrites()).Uncompared, "T14: the wait for the store isn't reported")
+	m.tier.storeDown = false
+	m.writer()
+}
+
+// startAsCopy lets the brokers find that their earlier processes have run on in another history.
+// They must delete nothing until the takeover, also once the heartbeats are gone (T17).
+func (m *tiering) startAsCopy() {
+	batches := m.uploadAndKeep()
+	all := append(slices.Clone(m.brokers), m.sweeper)
+	m.halt(all...)
+	for id, h := range m.tier.heartbeats { // any order
+		h.Seen = m.image().Provenance().Offset + 1000
+		m.tier.heartbeats[id] = h
+	}
+	m.tier.isCopy, m.tier.wasCopy = true, true
+	m.boot(all...)
+	m.until("the finding (T17)", func() bool { return m.leader().tiered() != nil && m.findings(m.leader()).Copy })
+	m.deleteRecords(m.writer(), batches[15].NextOffset())
+	m.sleep(5 * time.Second)
+	m.halt(all...)
+	clear(m.tier.heartbeats)
+	m.boot(all...)
+	m.sleep(10 * time.Second)
+	value, err := tiered.Encode(new(tiered.OwnerRecord(m.tier.listed.Ownership().TakenOver())))
+	must(err)
+	m.tier.isCopy = false
+	m.tier.write([][]byte{value})
+	m.until("the deletions after the takeover (T8)", func() bool {
+		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Last <= batches[15].LastOffset() })
+	})
+}
+
 // emptyAllLogs lets the last leader return without its log.
 func (m *tiering) emptyAllLogs() { m.resumeAfter(m.emptyBrokers) }
 
@@ -293,6 +361,13 @@ func tieredOperationMutants(caughtBy mutantAdder) {
 	f := caughtBy(tieredEnding((*tiering).undeleteWithoutLogs))
 	f("hold", "a leader that lacks uploads takes no writes", "tiered/remote/hold.go", "case c.end > 0:", "case false:")
 	f("hold-first", "a new leader waits for its comparison", "partition/replica/hold.go", "if !r.knownComplete(p) {", "if false {")
+	f = caughtBy(tieredEnding((*tiering).awaitCatalog))
+	f("hold-catalog", "a catalogue that can't be read isn't taken for empty", "tiered/remote/round.go", "if !m.hasCatalog() {", "if true {")
+	f = caughtBy(tieredEnding((*tiering).awaitStore))
+	f("hold-store", "an empty log waits for the store", "tiered/remote/hold.go", "(c.storeAnswered || !empty)", "true")
+	f = caughtBy(tieredEnding((*tiering).startAsCopy))
+	f("copy", "a copy deletes nothing", "tiered/remote/owner.go", "case o.isCopy:", "case false:")
+	f("copy-lasts", "a copy stays one without the heartbeats", "tiered/remote/owner.go", "if verdict != recorded {", "if false {")
 	f = caughtBy(tieredEnding((*tiering).skipLostObject))
 	f("stand-in", "lost records that were given up can be passed", "tiered/remote/skip.go", "err = m.uploadStandIn(ctx, k, s)", "_ = s")
 }

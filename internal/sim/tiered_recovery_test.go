@@ -187,8 +187,8 @@ func (m *tiering) loseCluster() {
 	}
 	m.boot(m.brokers...)
 
-	planner := m.planner()
-	plan, err := planner.Adopt(safeguard.Adoption{Name: tieredTopic, Partitions: -1, ReplicationFactor: int16(len(m.brokers))})
+	planner, request := m.planner(), safeguard.Adoption{Name: tieredTopic, Partitions: -1, ReplicationFactor: int16(len(m.brokers))}
+	plan, err := planner.Adopt(request, map[int32]kafka.LeaderEpoch{0: epoch})
 	require(err == nil && plan.Obstacles == nil, "T13: the adoption is refused: %v, %+v", err, plan)
 	log := plan.Logs[0]
 	require(log.Tip.LastEpoch() == epoch, "T13: the adoption takes %+v, not the log of epoch %d", log.Tip, epoch)
@@ -201,11 +201,42 @@ func (m *tiering) loseCluster() {
 	}
 	m.leader()
 	m.rebuild(planner.LeftOut...)
-	step := m.planResumption(0, tieredplan.AllOfNewest, planner.LeftOut...)
+	if last > log.Tip.Last {
+		epoch = plan.SealEpoch
+	}
+	step := m.planResumption(0, tieredplan.AllOf(map[int32]kafka.LeaderEpoch{0: epoch}), planner.LeftOut...)
 	require(step.At.Start <= max(start, m.expired) && step.At.Last == last, "T13: the uploads of the offsets %d-%d give %+v", start, last, step.At)
 	m.resume(step)
 	m.readResumed(max(start, step.At.Start))
 	m.c.Stats["topics adopted"]++
+}
+
+func TestTieredAdoptionOfTwoHistories(t *testing.T) {
+	sweep(t, 3, tieredEnding((*tiering).loseClusterAfterFork))
+}
+
+// loseClusterAfterFork leaves two histories in the bucket. The operator may choose the older epoch.
+func (m *tiering) loseClusterAfterFork() {
+	old, next := m.leader(), m.follower()
+	m.cutOff(next, true)
+	m.impose(old)
+	m.sleep(time.Second)
+	epoch := m.state().LeaderEpoch
+	m.awaitDropped(m.producePlain(8).EndOffset(), old)
+	m.impose(next)
+	m.cutOff(next, false)
+	m.awaitFullISR()
+	m.awaitDropped(m.producePlain(8).EndOffset(), next)
+	adopt := func(epochs map[int32]kafka.LeaderEpoch) *tieredplan.Adoption {
+		planner := m.planner()
+		planner.Catalog, planner.Topics = tiered.Catalog{}, nil
+		plan, err := planner.Adopt(safeguard.Adoption{Name: tieredTopic, Partitions: -1}, epochs)
+		must(err)
+		return plan
+	}
+	refused, chosen := adopt(nil), adopt(map[int32]kafka.LeaderEpoch{0: epoch})
+	require(strings.Contains(fmt.Sprint(refused.Obstacles), fmt.Sprint("--leader-epoch 0:", epoch)), "T13: two histories give %+v", refused)
+	require(chosen.Obstacles == nil && chosen.Logs[0].Tip.LastEpoch() == epoch, "T13: the choice of epoch %d gives %+v", epoch, chosen)
 }
 
 // seal uploads the segment that ends the producers of an adopted log. It returns the last offset.
@@ -260,7 +291,9 @@ func tieredRecoveryMutants(caughtBy mutantAdder) {
 	f("resume-aborts", "a resumed log ends its open transactions", "partition/replica/resume.go", "p.CurrentTxnFirstOffset < 0", "true")
 	f("resume-stored", "a log doesn't resume after a segment without objects", "tiered/rebuild.go", " || s.Missing", "")
 	f("plan-edges", "a log isn't shortened while objects may be restored", "tiered/tieredplan/resume.go", "last >= end && !r.Range", "false")
+	f = caughtBy(tieredEnding((*tiering).loseClusterAfterFork))
+	f("plan-two", "an adoption doesn't guess among histories", "tiered/tieredplan/resume.go", "(epoch < 0 && len(logs) == 1)", "epoch < 0")
 	f = caughtBy(runTiered((*tiering).loseCluster))
 	f("plan-epoch", "an adopted topic begins above the epochs of its uploads", "tiered/tieredplan/adopt.go", "s.LastEpoch()+1", "s.LastEpoch()-1")
-	f("plan-newest", "an adoption takes the newest history", "tiered/tieredplan/resume.go", "|| r.Newest)", "|| (r.Newest && i > 0))")
+	f("plan-chosen", "an adoption takes the chosen history", "tiered/tieredplan/resume.go", "l.Tip.LastEpoch() == epoch ||", "l.Tip.LastEpoch() < epoch ||")
 }

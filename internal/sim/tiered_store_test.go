@@ -34,6 +34,9 @@ type remoteTier struct {
 	uploads    map[kafka.UUID][]record.Batch // also the failed and the deleted ones
 	lost       map[kafka.UUID]bool           // the store has lost their objects
 	bucketGone bool
+	heartbeats map[kafka.BrokerID]tiered.Heartbeat
+	isCopy     bool // the heartbeats have shown another history, and nobody has taken the bucket over
+	wasCopy    bool
 	refused    *tiered.Segment // each request for it fails
 	catalog    [][]byte
 	catalogID  kafka.TopicID
@@ -49,7 +52,8 @@ type object struct {
 	log      []byte
 	parts    [tiered.Parts][]byte
 	late     bool // it has arrived after its deletion began
-	damaged  bool
+	damaged  bool // when it was uploaded
+	rotten   bool
 }
 
 func tieredProperties() map[string]string {
@@ -62,7 +66,7 @@ func addRemoteTier(c *RaftCluster) *remoteTier {
 		director: director{c.w, c.w.Rand("store")}, c: c, catalogID: c.w.UUID("store"),
 		objects: map[kafka.UUID]*object{}, uploads: map[kafka.UUID][]record.Batch{}, clients: map[*raftNode]*tierClient{},
 	}
-	t.lost = map[kafka.UUID]bool{}
+	t.lost, t.heartbeats = map[kafka.UUID]bool{}, map[kafka.BrokerID]tiered.Heartbeat{}
 	t.changed = func(_, _ *tiered.Segment) {}
 	t.failOneIn = 8 << t.rand.IntN(5)
 	c.data.newTier = t.newManager
@@ -87,6 +91,7 @@ func (t *remoteTier) newManager(b *broker) *remote.Manager {
 		Now: b.n.clock, Info: log.Info, Warn: log.Warn, RecoveryEpochStep: raft.RecoveryEpochStep,
 		Replicas:       func() *replica.Set { return b.replicas },
 		HoldsDeletions: func(*metadata.Image) bool { return t.held },
+		Cluster:        func() string { return "" },
 		NewID:          func() kafka.UUID { return t.UUID("segments") },
 		Sleep:          func(_ context.Context, d time.Duration) error { t.sleep(d); return nil },
 		Go:             func(f func(context.Context)) { b.begin(func() { f(context.Background()) }) },
@@ -148,7 +153,7 @@ type tierClient struct {
 	n        *raftNode
 	position remote.Position
 	read     tiered.Catalog // up to position
-	// found has the segments that the store had when this process verified them.
+	// found has the segments whose last bytes this process has read, while they were intact.
 	found map[kafka.UUID]bool
 }
 
@@ -196,6 +201,9 @@ func (k storeClient) Read(_ context.Context, s *tiered.Segment, position int64, 
 	o, err := k.get(s)
 	if err == nil {
 		require(copy(into, o.log[position:]) == len(into), "a read beyond the object")
+		if int(position)+len(into) == len(o.log) && !o.rotten {
+			k.found[s.ID] = true
+		}
 		if at := record.LogOverhead + k.rand.IntN(40); at < len(into) && k.oneIn(k.failOneIn) {
 			into[at] ^= 0x40
 		}
@@ -222,13 +230,28 @@ func (t *remoteTier) hasOtherUpload(s *tiered.Segment) bool {
 
 func (k storeClient) Verify(_ context.Context, s *tiered.Segment) error {
 	_, err := k.get(s)
-	if err == nil {
-		k.found[s.ID] = true
-	}
 	return err
 }
 
+func (k storeClient) ReadHeartbeat(_ context.Context, _ string, id kafka.BrokerID) (h tiered.Heartbeat, err error) {
+	exists := false
+	if err = k.call(func() { h, exists = k.heartbeats[id] }); err == nil && !exists {
+		err = tiered.ErrMissing
+	}
+	return h, err
+}
+
+func (k storeClient) WriteHeartbeat(_ context.Context, _ string, id kafka.BrokerID, h tiered.Heartbeat) error {
+	return k.call(func() { k.heartbeats[id] = h })
+}
+
+// HasSegments finds nothing, so the catalogue decides. But it fails like any other call.
+func (k storeClient) HasSegments(context.Context, tiered.Partition, func(kafka.UUID) bool) (bool, error) {
+	return false, k.call(func() {})
+}
+
 func (k storeClient) Delete(_ context.Context, s *tiered.Segment) error {
+	require(!k.isCopy, "T17: a copy deletes the objects of %+v", s)
 	id := s.ID
 	listed := k.listed.Segment(s.Partition, id)
 	require(listed == nil || listed.State == tiered.DeleteStarted, "T4: the objects of %+v are deleted", listed)
@@ -285,7 +308,8 @@ func (k catalogClient) Append(_ context.Context, _ int32, value []byte) (offset 
 		}
 		k.changed(before, after)
 	}
-	if r.State == tiered.DeleteStarted && r.ID != tiered.ReportID {
+	require(r.ID != tiered.OwnerID || k.wasCopy, "T17: n%d takes its cluster for a copy", k.n.id)
+	if r.State == tiered.DeleteStarted && r.ID != tiered.ReportID && r.ID != tiered.OwnerID {
 		require(!k.held, "T4: a deletion begins while the metadata may be too old")
 		if k.slowDeletions && k.listed.Segment(r.Partition, r.ID) != nil {
 			k.late = append(k.late, commit)

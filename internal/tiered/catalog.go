@@ -15,6 +15,8 @@ type Catalog struct {
 	// gone has the segments that were deleted last. Late repetitions of their first records must
 	// not bring them back without objects.
 	gone []kafka.UUID
+
+	ownership Ownership
 }
 
 // maxGone is a guess. A record is late by minutes at most.
@@ -55,6 +57,8 @@ func (c *Catalog) Apply(r Record) {
 		c.applyFork(&r)
 	case r.ID == ReportID:
 		c.applyReport(&r)
+	case r.ID == OwnerID:
+		c.applyOwnership(&r)
 	case r.ID == SweepID:
 		if e := c.partitions[r.Partition.Key()]; e != nil {
 			for id, s := range e.segments { // any order

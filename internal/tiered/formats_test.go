@@ -27,8 +27,16 @@ func TestFormats(t *testing.T) {
 			},
 			MakeValid: func(r *Report) { r.State = Whole },
 		}.Format(),
-		"states and id of a report": pin.Text(fmt.Sprintf("%d %v", []ReportState{Uploading, Paused, Lacking, Whole}, ReportID)),
-		"states of a fork":          pin.Text(fmt.Sprintf("%d", []ForkState{NotForked, ForkKept, ForkReleased})),
-		"special ids":               pin.Text(fmt.Sprint(ForkID, SweepID, SignID(kafka.UUID{1}, "cluster"))),
+		"ownership": pin.Codec[Ownership]{
+			Encode: func(o Ownership) []byte { return OwnerRecord(o).Custom },
+			Decode: func(b []byte) (o Ownership, err error) {
+				_, err = binary.Decode(b, binary.BigEndian, &o)
+				return o, err
+			},
+		}.Format(),
+		"id and partition of an ownership": pin.Text(fmt.Sprint(OwnerID, CatalogPartition(OwnerPartition, 50))),
+		"states and id of a report":        pin.Text(fmt.Sprintf("%d %v", []ReportState{Uploading, Paused, Lacking, Whole}, ReportID)),
+		"states of a fork":                 pin.Text(fmt.Sprintf("%d", []ForkState{NotForked, ForkKept, ForkReleased})),
+		"special ids":                      pin.Text(fmt.Sprint(ForkID, SweepID, SignID(kafka.UUID{1}, "cluster"))),
 	})
 }

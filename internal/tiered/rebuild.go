@@ -84,10 +84,18 @@ func (l *Listing) Overlaps(found []*Segment, verdicts []Verdict) (all []Overlap)
 			continue
 		}
 		others = slices.DeleteFunc(others, func(o *Segment) bool { return o == s })
-		for _, o := range overlapping(others, s) {
-			if end := s.history().commonEnd(o.history()); end > 0 {
-				all = append(all, Overlap{s, o, end - 1})
-			}
+		all = append(all, overlapsAmong(others, s)...)
+	}
+	return all
+}
+
+// OverlapsOf is like Overlaps, for one segment and the listed ones.
+func (l *Listing) OverlapsOf(s *Segment) []Overlap { return overlapsAmong(l.finished(), s) }
+
+func overlapsAmong(others []*Segment, s *Segment) (all []Overlap) {
+	for _, o := range overlapping(others, s) {
+		if end := s.history().commonEnd(o.history()); end > 0 {
+			all = append(all, Overlap{s, o, end - 1})
 		}
 	}
 	return all

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // Store keeps segments in remote storage. It has the job of Kafka's RemoteStorageManager. Its
@@ -22,6 +24,9 @@ type Store interface {
 	Verify(ctx context.Context, s *Segment) error
 	// Delete removes all objects of a segment. It succeeds if they don't exist.
 	Delete(ctx context.Context, s *Segment) error
+	// ReadHeartbeat returns ErrMissing if WriteHeartbeat was never called for a cluster's broker.
+	ReadHeartbeat(ctx context.Context, cluster string, broker kafka.BrokerID) (Heartbeat, error)
+	WriteHeartbeat(ctx context.Context, cluster string, broker kafka.BrokerID, h Heartbeat) error
 }
 
 // ErrMissing means that the store has answered, and an object doesn't exist.

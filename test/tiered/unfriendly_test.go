@@ -74,6 +74,7 @@ func TestUnfriendlyStore(t *testing.T) {
 	c.awaitOutput("", "topics", "--bootstrap-server="+one.Addr(), "--delete", "--topic", "plain,sealed,alone")
 	wait.Until(t, "an empty bucket", func() bool {
 		left := store.Contents()
+		left.Keys = slices.DeleteFunc(left.Keys, func(key string) bool { return strings.Contains(key, "highwater-owner/") })
 		return len(left.Keys)+left.UnfinishedUploads == 0
 	})
 	if store.Contents().OldVersions == 0 {

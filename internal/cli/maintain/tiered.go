@@ -37,6 +37,8 @@ const aboutTiered = `Recovers tiered topics from the bucket. Each command shows 
       Lists, saves or releases the uploaded records that an unclean election has lost.
   highwater tiered adopt --bootstrap-server HOST:PORT --config FILE --topic NAME
       Restores a topic of a lost cluster, of which only the bucket is left.
+  highwater tiered take-over --bootstrap-server HOST:PORT --config FILE
+      Lets a cluster that was started from snapshots or a metadata backup delete in its bucket.
 
 `
 
@@ -61,7 +63,13 @@ The user needs Describe and DescribeConfigs on the topics, Read on __remote_log_
 
 The user needs what rebuild and resume need.
 `,
-	"diverged": `Lists the uploaded records that an unclean election has lost. It saves them for highwater recover-records, or releases them to retention.
+	"take-over": `Lets a cluster that was started from snapshots or a metadata backup delete in its bucket. Run it only if the original is gone for good.
+
+  highwater tiered take-over --bootstrap-server HOST:PORT --config server.properties
+
+The user needs Read and Write on __remote_log_metadata.
+`,
+	"diverged": `Lists the uploaded records that an unclean election or a restore from snapshots has lost. It saves them for highwater recover-records, or releases them to retention.
 
   highwater tiered diverged --bootstrap-server HOST:PORT --config server.properties --save DIRECTORY
 
@@ -109,7 +117,8 @@ func tieredCommand(m *maintenance) error {
 		tool.Command{Name: "rebuild", Summary: "write the catalogue's lost entries again", Run: t.rebuildCommand},
 		tool.Command{Name: "resume", Summary: "let a partition without logs go on after its uploads", Run: t.resumeCommand},
 		tool.Command{Name: "diverged", Summary: "save the uploaded records that an election has lost", Run: t.divergedCommand},
-		tool.Command{Name: "adopt", Summary: "restore a lost cluster's topic from the bucket alone", Run: t.adoptCommand})
+		tool.Command{Name: "adopt", Summary: "restore a lost cluster's topic from the bucket alone", Run: t.adoptCommand},
+		tool.Command{Name: "take-over", Summary: "let a copy of a cluster delete in its bucket", Run: t.takeOverCommand})
 }
 
 func (t *tieredTool) rebuildCommand() error {
@@ -157,10 +166,11 @@ func (t *tieredTool) adoptCommand() error {
 	topicID := t.Value("topic-id", "id", "Of several topics with this name, the one with this id.")
 	partitions := t.Value("partitions", "number", "The number of partitions, if the last ones have no uploads.")
 	factor := t.Value("replication-factor", "number", "The number of replicas. The default is the cluster's.")
+	epochs := t.Value("leader-epoch", "partition:epoch,…", "For each partition with several histories, the one that ends in this epoch.")
 	if err := t.parse(); err != nil {
 		return err
 	}
-	a, err := newAdopter(t, topicID, partitions, factor)
+	a, err := newAdopter(t, topicID, partitions, factor, epochs)
 	if err != nil {
 		return err
 	}

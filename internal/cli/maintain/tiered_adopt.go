@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,13 +41,14 @@ func (t *tieredTool) reportOrphans() bool {
 type adopter struct {
 	*tieredTool
 	safeguard.Adoption
-	seals []*remote.Seal
-	lines []string // of the plan
-	holes []string
+	epochs map[int32]kafka.LeaderEpoch // of the chosen histories, by partition
+	seals  []*remote.Seal
+	lines  []string // of the plan
+	holes  []string
 }
 
-func newAdopter(t *tieredTool, id, partitions, factor *tool.Option) (*adopter, error) {
-	a := &adopter{tieredTool: t}
+func newAdopter(t *tieredTool, id, partitions, factor, epochs *tool.Option) (*adopter, error) {
+	a := &adopter{tieredTool: t, epochs: map[int32]kafka.LeaderEpoch{}}
 	if t.Topic == "" || t.Index >= 0 {
 		return nil, errors.New("name one whole topic with --topic; highwater tiered rebuild lists the bucket's topics")
 	}
@@ -60,12 +63,21 @@ func newAdopter(t *tieredTool, id, partitions, factor *tool.Option) (*adopter, e
 	if a.Partitions, err = t.number(partitions); err != nil || badFactor != nil || n > math.MaxInt16 {
 		return nil, errors.New("--partitions and --replication-factor take one number each")
 	}
+	for _, word := range strings.Fields(strings.ReplaceAll(strings.Join(t.All(epochs), " "), ",", " ")) {
+		first, second, _ := strings.Cut(word, ":")
+		index, badIndex := strconv.ParseUint(first, 10, 31)
+		epoch, badEpoch := strconv.ParseUint(second, 10, 31)
+		if badIndex != nil || badEpoch != nil {
+			return nil, fmt.Errorf("--leader-epoch takes a partition and an epoch from the plan, as in 0:4, and not %q", word)
+		}
+		a.epochs[int32(index)] = kafka.LeaderEpoch(epoch)
+	}
 	a.Name, a.ReplicationFactor = t.Topic, int16(n)
 	return a, nil
 }
 
 func (a *adopter) run() error {
-	plan, err := a.Adopt(a.Adoption)
+	plan, err := a.Adopt(a.Adoption, a.epochs)
 	if namesakes, ok := errors.AsType[tieredplan.Namesakes](err); ok {
 		a.Env.Println("Several topics have had this name. Choose one with --topic-id:")
 		for _, o := range namesakes {
@@ -82,6 +94,10 @@ func (a *adopter) run() error {
 			return fmt.Errorf("%v: %w; %s", log.Tip.Partition, err, tieredplan.UnreadableAdvice)
 		}
 		a.describeLog(log, seal)
+		a.epochs[log.Tip.Partition.Index] = log.Tip.LastEpoch()
+		if seal != nil {
+			a.epochs[seal.Partition.Index] = seal.LastEpoch()
+		}
 	}
 	a.section(fmt.Sprintf("Plan: create %s with the id %v and %s, and with unlimited retention:", a.Name, a.ID, tool.Many(int(a.Partitions), "partition")), a.lines)
 	a.section("The topic can't be adopted yet:", plan.Obstacles)
@@ -143,7 +159,7 @@ func (a *adopter) restore() error {
 	if err := a.awaitLeaders(); err != nil {
 		return err
 	}
-	all := &resumer{a.tieredTool, tieredplan.AllOfNewest, true}
+	all := &resumer{a.tieredTool, tieredplan.AllOf(a.epochs), true}
 	for _, step := range []func() error{a.rebuild, all.run} {
 		a.Catalog = tiered.Catalog{}
 		if err := a.readCatalog(); err != nil {

@@ -47,7 +47,7 @@ func (t *tieredTool) handleDiverged(forks *tieredplan.Divergence, dir string, re
 		lines = append(lines, fmt.Sprintf("%v: the offsets %v, in %s with %s", p.Partition, tiered.RangesOf(p.Spans), tool.Many(len(p.Spans), "segment"), clusterview.SizeText(size)))
 	}
 	t.section("Remote storage keeps these records, which their leaders lack:", lines)
-	t.section("These have no entry, so a copy of the cluster may have uploaded them. They can't be released, and stay until you delete their objects:", forks.Unlisted)
+	t.section("These have no entry, so they may be from before a restore, or from a copy of the cluster. They can't be released, and stay until you delete their objects:", forks.Unlisted)
 	if dir == "" && !release {
 		t.Env.Println("Nothing was changed. Save them with --save DIRECTORY, and then give them up with --release.")
 		return tool.Exit(1)

@@ -64,6 +64,7 @@ func (c *Controller) checkEndOfTiering(res metadata.Resource, after map[string]s
 
 // NoteAcceptedLosses puts a safeguard.AcceptedLossNote before each unclean election in a tiered
 // topic that an operator or the config has asked for. It then also removes the outdated notes.
+// The config doesn't count when the last leader returns, or its crash would end its own hold.
 func (c *Controller) NoteAcceptedLosses(res Result) Result {
 	img := c.Image()
 	var notes []Record
@@ -77,6 +78,11 @@ func (c *Controller) NoteAcceptedLosses(res Result) Result {
 			continue
 		}
 		p, _ := t.Partition(r.PartitionID)
+		leader := kafka.BrokerID(r.Leader)
+		returns := p.Leader == leader || slices.Contains(p.LastKnownELR, leader) || len(p.Replicas) == 1
+		if returns && !res.Commanded {
+			continue
+		}
 		if after, err := p.Changed(r); err == nil && after.CleanSince > p.LeaderEpoch {
 			notes = append(notes, note(safeguard.NoteKey(safeguard.AcceptedLossNote, t.ID, r.PartitionID), fmt.Sprint(after.LeaderEpoch)))
 		}

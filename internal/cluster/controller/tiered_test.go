@@ -112,6 +112,25 @@ func TestOnlyWantedElectionsAcceptLoss(t *testing.T) {
 	f("plain", true, true, false)
 }
 
+func TestReturningLeaderAcceptsNoLoss(t *testing.T) {
+	f := func(commanded bool) {
+		t.Helper()
+		k := withTieredTopic(t)
+		setTopicConfig(k, "tiered", "unclean.leader.election.enable", "true")
+		id := k.c.Image().Topic("tiered").ID
+		crash, back := schema.NewPartitionChangeRecord(), schema.NewPartitionChangeRecord()
+		crash.TopicID, crash.PartitionID, crash.Leader, crash.ISR, crash.LastKnownELR = id, 0, -1, []int32{}, []int32{1}
+		back.TopicID, back.PartitionID, back.Leader, back.ISR, back.LeaderRecoveryState = id, 0, 1, []int32{1}, int8(metadata.Recovering)
+		k.apply(Result{Records: []Record{k.c.version(crash)}})
+		k.apply(k.c.NoteAcceptedLosses(Result{Records: []Record{k.c.version(back)}, Commanded: commanded}))
+		if got := safeguard.AcceptsLoss(k.c.Image(), id, 0, k.partition("tiered", 0).LeaderEpoch); got != commanded {
+			t.Errorf("commanded %v: the loss is accepted: %v", commanded, got)
+		}
+	}
+	f(false)
+	f(true)
+}
+
 func TestAdoption(t *testing.T) {
 	k := withTieredTopic(t)
 	f := func(a safeguard.Adoption, want int16) {

@@ -20,9 +20,14 @@ func (v *View) remoteNotices() (all notices) {
 		"A write would reuse those offsets. Go on after them with "+tieredCommand("resume")+". Or save them, and then give them up, with "+tieredCommand("diverged")+".")
 	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.EmptyButStored }), "Empty partitions that take no writes, because the store has records of them",
 		"A write would reuse their offsets. Run "+tieredCommand("rebuild")+", and then "+tieredCommand("resume")+".")
+	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.Uncompared }), "Empty partitions that take no writes, because the store doesn't say whether it has records of them",
+		"A write might reuse their offsets. Repair the store, or the permission to list the bucket; highwater config check --remote FILE names the fault.")
+	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.Copy }), "Tiered partitions whose bucket has another history of this cluster",
+		"This cluster is a copy, or has gone back to snapshots or to a metadata backup, so it deletes no objects. Save the other history's records with "+tieredCommand("diverged")+". "+
+			"If no other cluster needs the objects, run "+tieredCommand("take-over")+".")
 	all.add(v.withoutCatalog(), "Tiered partitions whose part of "+catalogTopic+" can't be read",
-		"Their uploads and their retention wait, and a broker that restarts can't serve their remote records. Bring that part back first; the brokers' logs name it. "+
-			"If it has lost records, then run "+tieredCommand("rebuild")+".")
+		"Their uploads and their retention wait, and a broker that restarts neither serves their remote records nor takes their writes. Bring that part back first; the brokers' logs name it. "+
+			"If its disks or records are lost, run "+tieredCommand("rebuild")+".")
 	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Unlisted }), "Remote records that "+catalogTopic+" doesn't list",
 		"Consumers, searches by time and retention.ms stop there. Delete no objects. Write the entries again with "+tieredCommand("rebuild")+".")
 	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.OnlyLocal }), "Uploaded records that the store lacks, and a broker still has",
@@ -30,8 +35,9 @@ func (v *View) remoteNotices() (all notices) {
 			"Check the bucket's lifecycle rules, and that all brokers have the same bucket or shared directory, key.prefix and key pairs.")
 	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Missing }), "Uploaded records that a broker finds neither in the store nor on its disk",
 		"Consumers stop there, unless another replica uploads them again. highwater fsck --config FILE --remote names the objects. Restore them from a version or a backup."+v.skipAdvice())
-	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Unverified }), "Uploads that the store fails to confirm, although it confirms others",
-		"The broker keeps these and all later records on its disk. Its log has the store's error. Test the permissions with highwater config check --remote FILE.")
+	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Unverified }), "Uploads that the store fails to confirm",
+		"The broker keeps these and all later records on its disk until it has read them back. Its log has the store's error. Test the store with highwater config check --remote FILE. "+
+			"If the disk fills first, enlarge it, or give records up with highwater delete-records.")
 	all.add(v.remoteRanges(func(f tieredmsg.Findings) tieredmsg.Ranges { return f.Diverged }), "Committed records that their leader lacks, and remote storage keeps",
 		"An unclean election or a lost disk has taken them out of the log. Retention doesn't delete them. "+
 			"If the partition has started empty, stop its producers at once, and run "+tieredCommand("resume")+". "+

@@ -82,6 +82,8 @@ func TestRemoteFindings(t *testing.T) {
 	}
 	const replica = "a-0 on broker 1 (offsets 50-99)"
 	f(tieredmsg.Findings{NoCatalog: true}, "can't be read", "a-0")
+	f(tieredmsg.Findings{Uncompared: true}, "doesn't say whether", "a-0")
+	f(tieredmsg.Findings{Copy: true}, "another history", "a-0")
 	f(tieredmsg.Findings{Unlisted: offsets}, "doesn't list", replica)
 	f(tieredmsg.Findings{OnlyLocal: offsets}, "still has", replica)
 	f(tieredmsg.Findings{Missing: offsets}, "neither", replica)

@@ -115,7 +115,7 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if err != nil {
 		return storage.Appended{}, err
 	}
-	if err := r.checkHold(now); err != nil {
+	if err := r.checkHold(); err != nil {
 		return storage.Appended{}, err
 	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{

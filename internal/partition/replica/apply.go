@@ -145,7 +145,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		r.replacesLost.Store(replacing && move.To == s.opts.ID)
 		changesFetcher := r.updateSyncState(&p)
 		r.considerPause(&p)
-		r.considerHold(now, image, &p)
+		r.considerHold(image, &p)
 		r.considerEnd(&p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,

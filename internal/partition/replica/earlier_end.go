@@ -99,7 +99,7 @@ func (r *Replica) reportEnd(now time.Time) {
 		delete(s.unreported, r)
 	case s.getsEndElsewhere() || kafka.IsInternalTopic(r.partition.Topic) || r.removed.Load() || ro.offline != nil:
 		r.forgetEnd()
-	case ro.leads && r.restoring() == nil && r.checkHold(now) == nil:
+	case ro.leads && r.restoring() == nil && r.checkHold() == nil:
 		r.ifNotStalled(func() {
 			_ = r.step(func(a *after) error {
 				if r.leader != nil {

@@ -5,13 +5,12 @@ package replica
 //  1. Package remote compares each leader's log with the uploads. While those go on after it, the
 //     leader takes no writes.
 //  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
-//     a limit, so that writes go on without the catalogue and the store.
+//     no limit. It needs the catalogue, and for an empty log also the store.
 //  3. An unclean election that somebody has asked for accepts the loss, for that leader. So does
 //     highwater tiered resume.
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -21,15 +20,11 @@ import (
 	"github.com/highwater/highwater/internal/partition/candidacy"
 )
 
-// HoldPatience is the limit of rule 2. It is a guess, and far below delivery.timeout.ms.
-const HoldPatience = 15 * time.Second
-
 var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its log with remote storage.")
 
 // Hold says whether the leader of a tiered partition takes writes. It belongs to one time as the
 // leader, so a comparison that began before that time can't change it.
 type Hold struct {
-	began    time.Time
 	accepted atomic.Bool
 	refusal  atomic.Pointer[kerr.Error] // nil if writes go on
 }
@@ -56,14 +51,6 @@ func (h *Hold) refusalUnlessAccepted() *kerr.Error {
 	return h.refusal.Load()
 }
 
-func (h *Hold) check(now time.Time) error {
-	refusal := h.refusalUnlessAccepted()
-	if refusal == nil || (refusal == errComparing && now.Sub(h.began).Abs() >= HoldPatience) {
-		return nil
-	}
-	return refusal
-}
-
 // holding is the part of a Replica for these rules.
 type holding struct {
 	current atomic.Pointer[Hold] // nil unless it leads, and was tiered when it began to
@@ -77,15 +64,15 @@ type holding struct {
 func (r *Replica) Hold() *Hold { return r.holding.current.Load() }
 
 // checkHold returns an error if the log must not grow now. It needs no lock.
-func (r *Replica) checkHold(now time.Time) error {
-	if err := r.Hold().check(now); err != nil && r.Log().Tier().On() {
+func (r *Replica) checkHold() error {
+	if err := r.Hold().refusalUnlessAccepted(); err != nil && r.Log().Tier().On() {
 		return err
 	}
 	return nil
 }
 
 // considerHold applies rules 2 and 3. Call it for each change of the partition, before Lead.
-func (r *Replica) considerHold(now time.Time, image *metadata.Image, p *metadata.Partition) {
+func (r *Replica) considerHold(image *metadata.Image, p *metadata.Partition) {
 	s, id := &r.holding, r.set.opts.ID
 	if p.Leader != id {
 		s.current.Store(nil)
@@ -100,7 +87,7 @@ func (r *Replica) considerHold(now time.Time, image *metadata.Image, p *metadata
 	if stays := leads && p.LeaderEpoch <= epoch+1; stays || r.set.opts.Remote == nil || !r.Log().Tier().On() {
 		return
 	}
-	h := &Hold{began: now}
+	h := new(Hold)
 	h.accepted.Store(r.electionAcceptsLoss(image, p))
 	if !r.knownComplete(p) {
 		s.inSync = false

@@ -186,7 +186,7 @@ func (r *Replica) appendMarkersLocked(now time.Time, in *inheritance, epoch kafk
 			continue
 		}
 		// Remote storage may have more than this copy, and the real markers.
-		if err := r.checkHold(now); err != nil && in.restored != nil && !in.restored.source.Complete {
+		if err := r.checkHold(); err != nil && in.restored != nil && !in.restored.source.Complete {
 			return err
 		}
 		m, did := record.Marker{Type: record.Abort, CoordinatorEpoch: o.CoordinatorEpoch}, "aborted"

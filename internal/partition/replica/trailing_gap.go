@@ -24,7 +24,7 @@ func (r *Replica) closeTrailingGap(now time.Time) {
 	last, err := log.ReadToCopy(disk.Upkeep, end-1, 1, true, end)
 	gap := err == nil && last.Len() == 0
 	last.Release()
-	if !gap || r.checkHold(now) != nil {
+	if !gap || r.checkHold() != nil {
 		return
 	}
 	_ = r.step(func(a *after) error {

@@ -4,10 +4,13 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/testkit/pin"
+	"github.com/highwater/highwater/internal/tiered"
 )
 
 func TestFormats(t *testing.T) {
 	pin.Check(t, pin.Formats{
+		"heartbeat":             pin.JSON[tiered.Heartbeat](),
+		"key of a heartbeat":    pin.Text(New(nil, Options{Prefix: "p/"}).heartbeatKey("a/b", 1)),
 		"manifest":              pin.JSON[manifest](),
 		"segment in a manifest": pin.JSON[description](),
 		"custom metadata": pin.Codec[custom]{

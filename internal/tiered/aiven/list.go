@@ -14,11 +14,14 @@ import (
 	"github.com/highwater/highwater/internal/tiered"
 )
 
-// List calls each for every object below the prefix, with the partition and the start offset that
-// its key names. The segment is nil if the key has another form.
+// List calls each for every object below the prefix except the heartbeats, with the partition and
+// the start offset that its key names. The segment is nil if the key has another form.
 func (s *Store) List(ctx context.Context, each func(objstore.Object, *tiered.Segment)) error {
 	form := regexp.MustCompile(`^([\w.-]+)-([\w-]{22})/(\d{1,9})/0(\d{19})-[\w-]{22}\.[^/]+$`)
 	return s.failed("list", s.opt.Prefix+"*", s.bucket.List(ctx, s.opt.Prefix, func(o objstore.Object) {
+		if strings.HasPrefix(o.Key, s.opt.Prefix+heartbeatDir) {
+			return
+		}
 		var seg *tiered.Segment
 		if m := form.FindStringSubmatch(strings.TrimPrefix(o.Key, s.opt.Prefix)); m != nil {
 			index, _ := strconv.Atoi(m[3]) // only digits

@@ -5,15 +5,17 @@ package remote
 // shared. And a store can lose objects. So these rules apply to local retention:
 //
 //  1. A replica verifies each upload of its records early, and then now and again.
-//  2. It verifies the upload once more when the local copy is due. Only then does the copy go.
-//  3. While the store is down, the earlier answer counts, so that the disk doesn't fill.
-//  4. The records of a missing segment are uploaded again: see missing.go.
+//  2. It reads the whole upload back when the local copy is due. Only then does the copy go. Each
+//     replica reads for itself, because another one's answer is about another time and store.
+//  3. While the store is down, the copy stays. No earlier answer counts.
+//  4. The records of a missing or damaged segment are uploaded again: see missing.go.
 //
 // A round never waits for the store. It acts on the answers that have come in, and asks for more.
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -27,8 +29,6 @@ const (
 	finalAnswerLife = time.Minute
 	// earlyAnswerLife is the pause of rule 1.
 	earlyAnswerLife = 6 * time.Hour
-	// downAfter is how long the store must have answered nothing to count as down.
-	downAfter = 15 * time.Second
 	// maxQuestions lets other partitions have their turn.
 	maxQuestions = 64
 )
@@ -37,19 +37,20 @@ const (
 type confirmations struct {
 	answers map[kafka.UUID]sighting
 	asking  bool
-	// unanswered is since when a local copy is due without the store having answered, or zero.
-	unanswered time.Time
-	unverified []tiered.Span // the store works, but has failed for these
+	// readAt is when it last read a segment back. One local segment may need several remote ones,
+	// so their answers expire together, and not while the next one is being read.
+	readAt     time.Time
+	unverified []tiered.Span // the store has failed for these
 }
 
 // sighting says when the store last had a segment.
 type sighting struct {
 	at    time.Time
-	final bool // the local copy was due
+	final bool // the local copy was due, and the segment was read back
 }
 
-func (a sighting) within(life time.Duration, now time.Time) bool {
-	return !a.at.IsZero() && now.Sub(a.at).Abs() < life
+func within(at time.Time, life time.Duration, now time.Time) bool {
+	return !at.IsZero() && now.Sub(at).Abs() < life
 }
 
 // verification is a question for the store.
@@ -65,7 +66,7 @@ func (m *Manager) confirm(t *task, k *outlook, leads bool) kafka.Offset {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c, end := &t.confirmations, k.LocalStart
-	down := !c.unanswered.IsZero() && min(now.Sub(c.unanswered), now.Sub(m.answered).Abs()) >= downAfter
+	recent := c.asking || within(c.readAt, finalAnswerLife, now)
 	answers := map[kafka.UUID]sighting{}
 	var questions []verification
 	for _, p := range uploads.After(k.LocalStart) {
@@ -74,23 +75,17 @@ func (m *Manager) confirm(t *task, k *outlook, leads bool) kafka.Offset {
 			continue
 		}
 		a, isDue := c.answers[p.ID], max(p.From, k.LocalStart) < due
-		a.final = a.final && isDue && a.within(finalAnswerLife, now)
+		a.final = a.final && isDue && recent
 		answers[p.ID] = a
-		seenBeforeOutage := down && !a.at.IsZero()
-		if confirmed := a.final || seenBeforeOutage; confirmed && p.From <= end {
+		if a.final && p.From <= end {
 			end = p.End
 		}
 		needsFinalAnswer := isDue && !a.final
-		if needsFinalAnswer || !a.within(earlyAnswerLife, now) {
+		if needsFinalAnswer || !within(a.at, earlyAnswerLife, now) {
 			questions = append(questions, verification{p, isDue})
 		}
 	}
 	c.answers = answers
-	if len(questions) == 0 || !questions[0].final {
-		c.unanswered = time.Time{}
-	} else if c.unanswered.IsZero() {
-		c.unanswered = now
-	}
 	m.askLocked(t, k, questions)
 	return end
 }
@@ -113,56 +108,55 @@ func (m *Manager) askLocked(t *task, k *outlook, questions []verification) {
 	})
 }
 
-// ask verifies segments until the store fails. It returns the one that a working store failed for.
+// ask verifies segments until the store fails. It returns the one for which that is a finding.
 func (m *Manager) ask(ctx context.Context, t *task, k *outlook, questions []verification) (unverified []tiered.Span) {
 	c := &t.confirmations
 	for _, q := range questions {
-		err := m.verify(ctx, q.Segment)
+		check := m.verify
+		if q.final {
+			check = m.readBack
+		}
+		err := check(ctx, q.Segment)
 		if err != nil && q.Last >= k.log.LogStartOffset() && k.log.Tier().On() && !superseded(err) {
 			m.meters.count(t.id, FetchErrors, 1)
 			m.warn("could not find uploaded segment; keeping any local copy. Do all brokers use the same store?", t.id, err)
 		}
-		refused := errors.Is(err, tiered.ErrRefused)
-		works := isAnswer(err) || refused || (q.final && m.answersOthers(ctx, k, q.Segment))
 		m.locked(func() {
-			if err == nil {
-				c.answers[q.ID] = sighting{m.o.Now(), q.final}
-			} else if isAnswer(err) {
+			if err != nil {
 				delete(c.answers, q.ID)
-			} else if refused { // the whole bucket may be gone
-				clear(c.answers)
+				return
 			}
-			if works {
-				c.unanswered = time.Time{}
+			c.answers[q.ID] = sighting{m.o.Now(), q.final}
+			if q.final {
+				c.readAt = m.o.Now()
 			}
 		})
-		if works && !isAnswer(err) {
-			return []tiered.Span{q.Span}
-		}
-		if q.final && (works || m.mayBeBrief(t)) {
+		switch {
+		case isAnswer(err) && q.final:
 			m.Wake()
-		}
-		if !works {
-			break
+		case isAnswer(err):
+		case q.final || errors.Is(err, tiered.ErrRefused):
+			return []tiered.Span{q.Span}
+		default:
+			return nil
 		}
 	}
 	return nil
 }
 
-// answersOthers reports whether the store answers about another segment. One object that it
-// refuses must not pass for an outage.
-func (m *Manager) answersOthers(ctx context.Context, k *outlook, refused *tiered.Segment) bool {
-	for _, p := range slices.Backward(k.Spans) {
-		if p.ID != refused.ID {
-			return isAnswer(m.verify(ctx, p.Segment))
-		}
+// readBack is like verify, but also downloads and checks all of a segment. A damaged one counts as
+// missing from then on, so that a replica with a good copy uploads it again.
+func (m *Manager) readBack(ctx context.Context, seg *tiered.Segment) error {
+	if err := m.verify(ctx, seg); err != nil {
+		return err
 	}
-	return false
-}
-
-// mayBeBrief reports whether the store has only just begun to fail, and is worth asking again soon.
-func (m *Manager) mayBeBrief(t *task) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.o.Now().Sub(t.confirmations.unanswered) < downAfter
+	err := m.source.check(ctx, seg, seg.Start)
+	if errors.Is(err, tiered.ErrDamaged) { // perhaps only on its way here
+		err = m.source.check(ctx, seg, seg.Start)
+	}
+	if errors.Is(err, tiered.ErrDamaged) {
+		m.noteDamage(seg, seg.Start, err)
+		return fmt.Errorf("%w: %w", tiered.ErrUnreadable, err)
+	}
+	return err
 }

@@ -32,7 +32,7 @@ func (m *Manager) beginDeletion(t *task, k *outlook, obsolete []*tiered.Segment)
 // replica may be uploading them again, because it has noticed that first.
 func (m *Manager) withoutReplacements(ctx context.Context, k *outlook, obsolete []*tiered.Segment) []*tiered.Segment {
 	return slices.DeleteFunc(obsolete, func(s *tiered.Segment) bool {
-		return s.State == tiered.CopyStarted && m.verifyRange(ctx, k.View, max(s.Start, k.Start), s.Last+1) != nil
+		return s.State == tiered.CopyStarted && checkRange(ctx, k.View, max(s.Start, k.Start), s.Last+1, m.readBack) != nil
 	})
 }
 
@@ -44,7 +44,7 @@ const maxDeleteFailures = 3
 func (m *Manager) deleteAll(ctx context.Context, segments []*tiered.Segment, wanted func() bool) {
 	failures := 0
 	for _, seg := range segments {
-		if failures == maxDeleteFailures || !wanted() {
+		if failures == maxDeleteFailures || !wanted() || !m.mayDelete(seg.Partition) {
 			return
 		}
 		s := m.shardOf(seg.Partition)

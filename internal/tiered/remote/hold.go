@@ -24,6 +24,7 @@ type comparison struct {
 	end         kafka.Offset // of those that go on after the log, or 0
 
 	storeAnswered bool
+	storeFailed   bool // for the last question
 	stored        bool // the store has segments of the partition
 	asking        bool
 	asked         time.Time
@@ -75,9 +76,9 @@ func (m *Manager) compareWithStore(t *task) {
 	foreign := func(id kafka.UUID) bool { return m.o.OfOriginal != nil && m.o.OfOriginal(id, epoch) }
 	m.confirmers.add(func(ctx context.Context) {
 		stored, err := tiered.HasSegments(ctx, m.o.Store, t.id, foreign)
-		m.warn("could not look for the uploads of an empty log", t.id, err)
+		m.warn("could not look for the uploads of an empty log; its writes wait for that", t.id, err)
 		m.updateComparison(t, h, func(c *comparison) {
-			c.asking = false
+			c.asking, c.storeFailed = false, err != nil
 			if err == nil {
 				c.storeAnswered, c.stored = true, stored
 			}
@@ -123,4 +124,10 @@ func (t *task) heldLocked() (ahead tieredmsg.Ranges, emptyButStored bool) {
 		return tieredmsg.Ranges{{First: end, Last: c.end - 1}}, false
 	}
 	return nil, c.unlisted(end == 0)
+}
+
+// uncomparedLocked returns the finding Uncompared.
+func (t *task) uncomparedLocked() bool {
+	c := t.comparisonLocked(t.replica.Hold())
+	return c != nil && c.storeFailed && c.hold.Comparing()
 }

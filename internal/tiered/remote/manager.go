@@ -33,6 +33,10 @@ type Options struct {
 	AwaitMetadata func(context.Context) error
 	// HoldsDeletions reports whether nothing may be deleted, as when the metadata may be too old.
 	HoldsDeletions func(*metadata.Image) bool
+	// NeverDeletes is set if HoldsDeletions always holds. Such a broker writes no heartbeats, so it
+	// can't take the bucket from its original.
+	NeverDeletes bool
+	Cluster      func() string // returns its ID
 	// OfOriginal reports whether a segment belongs to the cluster that this one was restored from.
 	// It gets the leader epoch of the partition here, and may be nil.
 	OfOriginal func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
@@ -76,8 +80,7 @@ type Manager struct {
 	mu     sync.Mutex // guards the fields below, and those of each task
 	tasks  map[*replica.Replica]*task
 	warned map[string]time.Time
-	// answered is when the store last said whether it has a segment.
-	answered time.Time
+	owning owning
 }
 
 // task is the state of one tiered replica.
@@ -160,7 +163,7 @@ func (m *Manager) Tick() {
 			m.compareWithStore(t)
 		}
 		switch s := m.shards[n]; {
-		case len(tasks) == 0 && !s.sweeps():
+		case len(tasks) == 0 && !s.sweeps() && !s.hasOwnership():
 			s.unload()
 		case s.inRound.Swap(true):
 			m.Wake()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/highwater/highwater/internal/duration"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/tiered"
 )
 
@@ -46,7 +45,6 @@ func (m *Manager) verify(ctx context.Context, seg *tiered.Segment) error {
 	}
 	if isAnswer(err) {
 		m.setMissing(seg, err != nil)
-		m.locked(func() { m.answered = m.o.Now() })
 	}
 	return failed(seg, err)
 }
@@ -65,13 +63,13 @@ func (m *Manager) noteDamage(seg *tiered.Segment, offset kafka.Offset, err error
 func (m *Manager) doubt(seg *tiered.Segment, offset kafka.Offset) {
 	s := m.shardOf(seg.Partition)
 	s.locked(func() {
-		if now := s.catalog.Segment(seg.Partition, seg.ID); now != nil && now.Doubted == nil {
+		if now := s.catalog.Segment(seg.Partition, seg.ID); now != nil && (now.Doubted == nil || offset < *now.Doubted) {
 			s.catalog.SetDoubted(seg.Partition, seg.ID, &offset)
 		}
 	})
 }
 
-// rereadDoubted returns ErrUnreadable if the transaction index is damaged, or a batch from the
+// rereadDoubted returns ErrUnreadable if one of the small files is damaged, or a batch from the
 // doubted offset on. Otherwise the doubt ends: the download was wrong, or the object is restored.
 func (m *Manager) rereadDoubted(ctx context.Context, seg *tiered.Segment) error {
 	s := m.shardOf(seg.Partition)
@@ -79,10 +77,7 @@ func (m *Manager) rereadDoubted(ctx context.Context, seg *tiered.Segment) error 
 	if seg == nil || seg.Doubted == nil {
 		return nil
 	}
-	_, err := m.source.aborted(ctx, seg)
-	if err == nil {
-		err = m.source.scan(ctx, seg, *seg.Doubted, func(record.Batch, int64) bool { return true })
-	}
+	err := m.source.check(ctx, seg, *seg.Doubted)
 	if errors.Is(err, tiered.ErrDamaged) {
 		return fmt.Errorf("%w: %w", tiered.ErrUnreadable, err)
 	} else if err == nil {
@@ -91,10 +86,10 @@ func (m *Manager) rereadDoubted(ctx context.Context, seg *tiered.Segment) error 
 	return err
 }
 
-// verifyRange verifies the segments with offsets in [from, end), before another copy is given up.
-func (m *Manager) verifyRange(ctx context.Context, v *tiered.View, from, end kafka.Offset) error {
+// checkRange calls verify or readBack for the segments with offsets in [from, end).
+func checkRange(ctx context.Context, v *tiered.View, from, end kafka.Offset, check func(context.Context, *tiered.Segment) error) error {
 	for _, p := range v.Within(from, end) {
-		if err := m.verify(ctx, p.Segment); err != nil {
+		if err := check(ctx, p.Segment); err != nil {
 			return err
 		}
 	}

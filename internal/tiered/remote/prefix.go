@@ -86,10 +86,11 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 		}
 	}
 	// The store may have lost records that only this replica or the leader still has.
-	for _, r := range [][2]kafka.Offset{{max(q.Has, q.Start), q.At.Offset}, {max(q.Gone.Offset+1, q.Start), end}} {
-		if err := m.verifyRange(ctx, v, r[0], r[1]); err != nil {
-			return nil, err
-		}
+	if err := checkRange(ctx, v, max(q.Has, q.Start), q.At.Offset, m.readBack); err != nil {
+		return nil, err
+	}
+	if err := checkRange(ctx, v, max(q.Gone.Offset+1, q.Start), end, m.verify); err != nil {
+		return nil, err
 	}
 	producers, err := m.source.producers(ctx, v)
 	if err != nil {

@@ -27,9 +27,12 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 	if err := s.sync(ctx, 0); err != nil {
 		s.failures++
 		if s.failures > quietFailures {
-			m.warn("could not read the catalogue; uploads and retention wait for it, and so does the compaction of topics with remote.storage.enable=false", s.id(), err)
+			m.warn("could not read the catalogue; uploads, retention and the writes of restarted leaders wait for it, and so does the compaction of topics with remote.storage.enable=false", s.id(), err)
 		}
-		for _, t := range tasks {
+		for i, t := range tasks {
+			if !m.hasCatalog() { // it lists nothing, and may never be created
+				m.updateComparison(t, holds[i], func(c *comparison) { c.catalogRead = true })
+			}
 			log := t.replica.Log()
 			m.noteBacklog(t, log.Tier().Backlog(log.Tier().Uploaded(), m.o.Now()))
 			m.locked(func() { t.findings.NoCatalog = s.failures > quietFailures })
@@ -38,6 +41,9 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		return
 	}
 	s.failures = 0
+	if s.hasOwnership() {
+		m.beginOwnerCheck(s)
+	}
 	s.keepViews(tasks)
 	goesOn := make([]bool, len(tasks))
 	for i, t := range tasks { // producers may be waiting, and upkeep may wait for the store
@@ -156,7 +162,7 @@ func (m *Manager) expire(t *task, k *outlook, epoch kafka.LeaderEpoch, pending i
 	}
 	obsolete := k.Obsolete(start, k.LocalStart, epoch)
 	m.noteSizes(t, k, obsolete, pending, m.o.Now().Sub(now))
-	if len(obsolete) > 0 && !m.o.HoldsDeletions(m.o.Replicas().Image()) {
+	if len(obsolete) > 0 && !m.o.HoldsDeletions(m.o.Replicas().Image()) && m.mayDelete(t.id) {
 		m.beginDeletion(t, k, obsolete)
 	}
 }

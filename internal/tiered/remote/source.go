@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -173,6 +174,28 @@ func (s *source) scan(ctx context.Context, seg *tiered.Segment, offset kafka.Off
 	r := &directReader{store: s.store}
 	defer r.close()
 	return s.scanWith(ctx, r, seg, offset, f)
+}
+
+// check downloads a segment's small files, and its batches from an offset on, without any cache.
+func (s *source) check(ctx context.Context, seg *tiered.Segment, offset kafka.Offset) (err error) {
+	var parts [tiered.Parts][]byte
+	for p := range tiered.Parts {
+		if parts[p], err = s.store.Part(ctx, seg, p); err != nil {
+			return failed(seg, err)
+		}
+	}
+	if err := checkParts(seg, parts); err != nil {
+		return failed(seg, fmt.Errorf("one of its indexes is %w: %w", tiered.ErrDamaged, err))
+	}
+	return s.scan(ctx, seg, offset, func(record.Batch, int64) bool { return true })
+}
+
+// checkParts decodes the small files that a broker can't do without.
+func checkParts(seg *tiered.Segment, parts [tiered.Parts][]byte) error {
+	_, badEpochs := logfile.DecodeEpochs(parts[tiered.EpochHistory])
+	_, badProducers := logfile.DecodeSnapshot(parts[tiered.ProducerSnapshot])
+	_, badAborts := logfile.DecodeAborted(parts[tiered.TransactionIndex], seg.Start)
+	return cmp.Or(badEpochs, badProducers, badAborts)
 }
 
 // readsAt returns nil if a reader can get the batch with an offset, or a later one after a gap.

@@ -169,6 +169,7 @@ func (m *Manager) roundFindings(r *replica.Replica) tieredmsg.Findings {
 			f = t.findings
 		}
 		f.Ahead, f.EmptyButStored = t.heldLocked()
+		f.Uncompared, f.Copy = t.uncomparedLocked(), m.owning.isCopy
 		if failure := t.prefixFailure; m.o.Now().Sub(failure.at).Abs() < keepTime {
 			f.CannotFollow = failure.text
 		}

@@ -110,7 +110,7 @@ func (s *shard) sweep(ctx context.Context, segments []*tiered.Segment) {
 	}
 	if doomed || !exists(m.o.Replicas().Image(), p) {
 		m.deleteAll(ctx, segments, due)
-	} else if due() {
+	} else if due() && m.mayDelete(p) {
 		_, err := s.write(ctx, tiered.Segment{Partition: p, ID: tiered.SweepID}, tiered.DeleteStarted)
 		m.warn("could not delete remote segment; retrying", p, err)
 		m.Wake()

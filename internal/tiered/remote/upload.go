@@ -205,10 +205,7 @@ func checkReadable(ctx context.Context, seg *tiered.Segment, u tiered.Upload) er
 		return err
 	}
 	_, badEntry := tiered.Decode(entry)
-	_, badEpochs := logfile.DecodeEpochs(u.Parts[tiered.EpochHistory])
-	_, badProducers := logfile.DecodeSnapshot(u.Parts[tiered.ProducerSnapshot])
-	_, badAborts := logfile.DecodeAborted(u.Parts[tiered.TransactionIndex], seg.Start)
-	if err := cmp.Or(badEntry, badEpochs, badProducers, badAborts); err != nil {
+	if err := cmp.Or(badEntry, checkParts(seg, u.Parts)); err != nil {
 		return err
 	}
 	var buf []byte

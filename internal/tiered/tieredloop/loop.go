@@ -32,6 +32,8 @@ type Options struct {
 	FS                vfs.FS
 	Catalog           CatalogSettings
 	HoldsDeletions    func(*metadata.Image) bool
+	NeverDeletes      bool
+	Cluster           func() string
 	RecoveryEpochStep kafka.LeaderEpoch
 	OfOriginal        func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
 	// Send sends a request to a broker, and Ask to the active controller.
@@ -58,6 +60,7 @@ func New(o Options) *Loop {
 	l.Manager = remote.New(remote.Options{
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
+		NeverDeletes: o.NeverDeletes, Cluster: o.Cluster,
 		OfOriginal: o.OfOriginal, MaxCopiers: o.MaxCopiers, Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})

@@ -66,3 +66,15 @@ func (t timedStore) HasSegments(ctx context.Context, p tiered.Partition, foreign
 	defer cancel()
 	return tiered.HasSegments(ctx, t.store, p, foreign)
 }
+
+func (t timedStore) ReadHeartbeat(ctx context.Context, cluster string, broker kafka.BrokerID) (tiered.Heartbeat, error) {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return t.store.ReadHeartbeat(ctx, cluster, broker)
+}
+
+func (t timedStore) WriteHeartbeat(ctx context.Context, cluster string, broker kafka.BrokerID, h tiered.Heartbeat) error {
+	ctx, cancel := within(ctx, 0)
+	defer cancel()
+	return t.store.WriteHeartbeat(ctx, cluster, broker, h)
+}

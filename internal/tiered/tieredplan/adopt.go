@@ -53,8 +53,9 @@ type Adoption struct {
 	Obstacles []string // the plan is refused unless this is nil
 }
 
-// AllOfNewest is the Choice of the Resumption after an Adoption.
-var AllOfNewest = Choice{Epoch: -1, Newest: true}
+// AllOf is the Choice of an Adoption, and of the Resumption after it. epochs has the last leader
+// epoch of the chosen history, for each partition that has several.
+func AllOf(epochs map[int32]kafka.LeaderEpoch) Choice { return Choice{Epoch: -1, epochs: epochs} }
 
 // Namesakes is the refusal if several topics have had the name, and no id chooses one.
 type Namesakes []*Orphan
@@ -67,9 +68,10 @@ type adopter struct {
 }
 
 // Adopt completes the operator's request, whose ID may be zero and whose Partitions may be -1. It
-// adds to LeftOut the segments that the Rebuild must pass over.
-func (t *Planner) Adopt(request safeguard.Adoption) (*Adoption, error) {
-	a := &adopter{resumer{Planner: t, Choice: AllOfNewest}, Adoption{Adoption: request}}
+// adds to LeftOut the segments that the Rebuild must pass over. See AllOf for epochs.
+func (t *Planner) Adopt(request safeguard.Adoption, epochs map[int32]kafka.LeaderEpoch) (*Adoption, error) {
+	a := &adopter{resumer{Planner: t, Choice: AllOf(epochs)}, Adoption{Adoption: request}}
+	a.adopts = true
 	plan := &a.plan
 	if err := a.chooseTopic(); err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -61,8 +62,17 @@ func (t *Planner) findForksOf(p *Partition, forks *Divergence) error {
 		return err
 	}
 	forks.Unknown = slices.Concat(forks.Unknown, manifests.Unusable, p.describeIncomplete())
-	view := tiered.NewView(t.Catalog.List(p.Partition).With(found), log.History)
-	for _, s := range view.NewForks(log.Start, kafka.LeaderEpoch(p.State.LeaderEpoch)) {
+	listing := t.Catalog.List(p.Partition)
+	unknown := slices.DeleteFunc(slices.Clone(found), func(s *tiered.Segment) bool { return !t.isUnknown(s.Partition, s.ID) })
+	lost := tiered.NewView(listing.With(found), log.History).NewForks(log.Start, kafka.LeaderEpoch(p.State.LeaderEpoch))
+	others, err := t.ofOtherHistory(listing, unknown, log)
+	if err != nil {
+		return err
+	}
+	lost = slices.DeleteFunc(lost, func(s tiered.Segment) bool {
+		return slices.ContainsFunc(others, func(o tiered.Segment) bool { return o.ID == s.ID })
+	})
+	for _, s := range append(lost, others...) {
 		if t.Catalog.Segment(s.Partition, s.ID) == nil {
 			t.assumeListed(&s)
 			forks.withoutEntry[s.ID] = true
@@ -71,6 +81,28 @@ func (t *Planner) findForksOf(p *Partition, forks *Divergence) error {
 		t.Catalog.Apply(tiered.Record{Segment: tiered.ForkRecord(&s, s.Fork)})
 	}
 	return nil
+}
+
+// ofOtherHistory returns the unknown segments that have records which the log lacks, with their
+// Fork. Restored metadata repeats leader epochs. So any epoch may be a lost one, and equal epochs
+// prove nothing: where they agree with a listed segment, the records are compared.
+func (t *Planner) ofOtherHistory(listing *tiered.Listing, unknown []*tiered.Segment, log *tiered.LeaderLog) ([]tiered.Segment, error) {
+	lost := tiered.NewView(new(tiered.Listing).With(unknown), log.History).NewForks(log.Start, math.MaxInt32)
+	for _, s := range unknown {
+		for _, o := range listing.OverlapsOf(s) {
+			a, b, err := t.batchesAt(o)
+			if err != nil {
+				return nil, err
+			}
+			if o.Offset >= log.Start && differ(a, b) {
+				whole := *s // some of its first records may be the log's, which recover-records sees
+				whole.Fork = tiered.Fork{State: tiered.ForkKept, From: max(s.Start, s.Epochs[0].Start, log.Start), Leader: math.MaxInt32}
+				lost = append(slices.DeleteFunc(lost, func(l tiered.Segment) bool { return l.ID == s.ID }), whole)
+				break
+			}
+		}
+	}
+	return lost, nil
 }
 
 func (t *Planner) divergedPartitions() (all []Lost) {

@@ -216,3 +216,17 @@ func (t *Planner) leaderLog(p *Partition) (*tiered.LeaderLog, error) {
 	}
 	return t.Facts.LeaderLog(p)
 }
+
+// WithoutEntry counts the complete segments in the bucket that the catalogue has never listed.
+func (t *Planner) WithoutEntry() (n int) {
+	for _, f := range t.Stored { // any order
+		if f.Complete && t.isUnknown(f.Partition, f.ID) {
+			n++
+		}
+	}
+	return n
+}
+
+func (t *Planner) isUnknown(p tiered.Partition, id kafka.UUID) bool {
+	return t.Catalog.Segment(p, id) == nil && !t.deleted[id]
+}

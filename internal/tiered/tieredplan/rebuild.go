@@ -148,13 +148,11 @@ func (t *Planner) readManifests(plan *Rebuild, p *Partition) (found []*tiered.Se
 // conflicts describes the pairs of segments that have different records where they overlap.
 func (t *Planner) conflicts(p *Partition, overlaps []tiered.Overlap) (lines []string, _ error) {
 	for _, o := range overlaps {
-		a, errA := t.Facts.Batch(o.A, o.Offset)
-		b, errB := t.Facts.Batch(o.B, o.Offset)
-		switch err := cmp.Or(errA, errB); {
-		case errors.Is(err, tiered.ErrMissing), errB != nil && t.leavesOut(o.B):
-		case err != nil:
-			return nil, fmt.Errorf("compare two segments: %w; %s", err, UnreadableAdvice)
-		case a != nil && b != nil && a.CRC != b.CRC:
+		a, b, err := t.batchesAt(o)
+		if err != nil {
+			return nil, err
+		}
+		if differ(a, b) {
 			lines = append(lines, fmt.Sprintf("%v: offset %d differs between %s and %s", p.Partition, o.Offset, segmentName(o.A.Start, o.A.ID), segmentName(o.B.Start, o.B.ID)))
 			if empty := emptyOf(o, a, b); empty != nil {
 				lines = append(lines, fmt.Sprintf("  %s has no record there, as after skip-lost. To get the records back, name only that one with --leave-out.", segmentName(empty.Start, empty.ID)))
@@ -163,6 +161,21 @@ func (t *Planner) conflicts(p *Partition, overlaps []tiered.Overlap) (lines []st
 	}
 	return lines, nil
 }
+
+// batchesAt returns the batches that two segments should both have, or nil if one is gone.
+func (t *Planner) batchesAt(o tiered.Overlap) (a, b *Batch, _ error) {
+	a, errA := t.Facts.Batch(o.A, o.Offset)
+	b, errB := t.Facts.Batch(o.B, o.Offset)
+	switch err := cmp.Or(errA, errB); {
+	case errors.Is(err, tiered.ErrMissing), errB != nil && t.leavesOut(o.B):
+		return nil, nil, nil
+	case err != nil:
+		return nil, nil, fmt.Errorf("compare two segments: %w; %s", err, UnreadableAdvice)
+	}
+	return a, b, nil
+}
+
+func differ(a, b *Batch) bool { return a != nil && b != nil && a.CRC != b.CRC }
 
 // emptyOf returns the segment whose batch has no records, if the other's has some.
 func emptyOf(o tiered.Overlap, a, b *Batch) *tiered.Segment {

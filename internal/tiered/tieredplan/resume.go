@@ -16,10 +16,9 @@ import (
 type Choice struct {
 	None, Range bool
 	First, Last kafka.Offset // of the Range
-	// Epoch chooses the history that ends in it. With -1, there must be only one, unless Newest
-	// takes the one with the highest epoch.
+	// Epoch chooses the history that ends in it. With -1, there must be only one.
 	Epoch  kafka.LeaderEpoch
-	Newest bool
+	epochs map[int32]kafka.LeaderEpoch // replace Epoch for their partitions
 }
 
 // Resumption lets the partitions that have lost all their logs go on after their uploads.
@@ -41,6 +40,7 @@ type resumer struct {
 	*Planner
 	Choice
 	Resumption
+	adopts bool // the options of highwater tiered adopt apply
 }
 
 // Resume plans a Resumption.
@@ -140,16 +140,23 @@ func (r *resumer) chooseLog(p *Partition, deleted kafka.Offset) (*tiered.Uploade
 		return nil, fmt.Errorf("%w; %s", err, UnreadableAdvice)
 	}
 	logs = slices.DeleteFunc(logs, func(l tiered.UploadedLog) bool { return l.Tip.Last < deleted })
-	var choices string
+	epoch, chosen := r.epochs[p.Index]
+	if !chosen {
+		epoch = r.Epoch
+	}
+	option, choices := "--leader-epoch ", ""
+	if r.adopts {
+		option += fmt.Sprint(p.Index, ":")
+	}
 	for i, l := range logs {
-		if l.Tip.LastEpoch() == r.Epoch || (r.Epoch < 0 && (len(logs) == 1 || r.Newest)) {
+		if l.Tip.LastEpoch() == epoch || (epoch < 0 && len(logs) == 1) {
 			return &logs[i], r.checkEdges(p, max(deleted, l.History.Epochs[0].Start), l.Start, l.Tip.Last+1)
 		}
-		choices += fmt.Sprintf("\n    --leader-epoch %d: the offsets %d-%d, last uploaded at %s", l.Tip.LastEpoch(), l.Start, l.Tip.Last, Moment(l.Tip.EventTime))
+		choices += fmt.Sprintf("\n    %s%d: the offsets %d-%d, last uploaded at %s", option, l.Tip.LastEpoch(), l.Start, l.Tip.Last, Moment(l.Tip.EventTime))
 	}
 	switch {
 	case len(logs) > 0:
-		return nil, fmt.Errorf("choose one of the bucket's histories. After an unclean election, the highest epoch is normally right:%s", choices)
+		return nil, fmt.Errorf("choose one of the bucket's histories. The one with the latest upload is normally right, even if a restore from snapshots has given it a lower epoch:%s", choices)
 	case p.State.Leader < 0:
 		return nil, errors.New("none of its records is in the bucket and prefix of --config; if those are right, an unclean election starts it empty")
 	}

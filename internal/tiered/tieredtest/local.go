@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/objstore"
 	"github.com/highwater/highwater/internal/tiered"
 )
@@ -61,4 +62,13 @@ func (l local) Delete(ctx context.Context, s *tiered.Segment) error {
 
 func (l local) Verify(ctx context.Context, s *tiered.Segment) error {
 	return l.Read(ctx, s, int64(s.Size)-1, make([]byte, 1))
+}
+
+// ReadHeartbeat finds none, because the plug-in's files have no place for them.
+func (l local) ReadHeartbeat(context.Context, string, kafka.BrokerID) (tiered.Heartbeat, error) {
+	return tiered.Heartbeat{}, tiered.ErrMissing
+}
+
+func (l local) WriteHeartbeat(context.Context, string, kafka.BrokerID, tiered.Heartbeat) error {
+	return nil
 }

@@ -40,6 +40,11 @@ func startGuideBucket(t *testing.T, opt objstoretest.S3Options) (*objstoretest.S
 	})
 }
 
+// segmentKeys returns the keys of the topic clicks.
+func segmentKeys(s3 *objstoretest.S3) []string {
+	return slices.DeleteFunc(s3.Contents().Keys, func(key string) bool { return !strings.Contains(key, "clicks-") })
+}
+
 func TestTieredBucketGuide(t *testing.T) {
 	c := newCluster(t)
 	s3, properties := startGuideBucket(t, objstoretest.S3Options{
@@ -96,19 +101,6 @@ func TestTieredGuides(t *testing.T) {
 	s3.Lose(keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".log") })])
 	page.Await("fsck", fails, vary(`clicks-[\w-]{22}/0/\d{20}-[\w-]{22}`))
 
-	// The broker stands in for its own copy.
-	page = c.page("operations/tiered-storage/copy")
-	c.stop(1)
-	c.configure(1, append(properties, manual.Block(t, "docs/operations/tiered-storage/copy.md", "deletions"))...)
-	c.check(s3.SetPolicy(strings.Replace(policy, `"s3:DeleteObject",`, "", 1)))
-	page.Once("config check", shows("This node deletes nothing"))
-	c.start(1)
-	page.Once("grep")
-	c.stop(1)
-	c.check(s3.SetPolicy(policy))
-	c.configure(1, properties...)
-	c.start(1)
-
 	// A broker that hasn't seen the uploads stop would keep all records.
 	c.await("highwater get-offsets --topic clicks --time latest-tiered | grep 'clicks:0:[0-9]'")
 	page = c.page("operations/tiered-storage/stop")
@@ -117,10 +109,71 @@ func TestTieredGuides(t *testing.T) {
 	page.Await("earliest-local", shows(":30"))
 	page.Once("delete.on.disable")
 	page.Await("earliest", shows(":30"))
-	hasObjects := func() bool { return strings.Contains(strings.Join(s3.Contents().Keys, " "), "clicks-") }
+	hasObjects := func() bool { return len(segmentKeys(s3)) > 0 }
 	wait.Until(t, "the deletion of the objects", func() bool { return !hasObjects() })
 
 	c.run("highwater configs --alter --topic clicks --add-config remote.log.copy.disable=false")
 	c.sh.Open(t, tieredGuide).Once("--alter")
 	wait.Until(t, "an upload after the way back", hasObjects)
+}
+
+// TestTieredCopyGuide takes a cluster back to snapshots, after it has uploaded further records.
+func TestTieredCopyGuide(t *testing.T) {
+	c := newCluster(t)
+	s3, properties := startGuideBucket(t, objstoretest.S3Options{})
+	policy := manual.Block(t, bucketGuide, "Statement")
+	c.check(s3.SetPolicy(policy))
+	c.add(firstController, properties[0])
+	c.add(1, properties...)
+	c.create("clicks", "1", "segment.bytes=1048576", "remote.storage.enable=true", "local.retention.bytes=100000")
+	write := func(count int, fill byte, uploaded string) {
+		client := c.client(kgo.DisableIdempotentWrite())
+		defer client.Close()
+		for range count {
+			value := append(make([]byte, 99_999), fill)
+			c.check(client.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: value}).FirstErr())
+		}
+		c.await("highwater get-offsets --topic clicks --time earliest-local | grep :" + uploaded)
+	}
+	restartAfter := func(command string) {
+		c.stop(1)
+		c.stop(firstController)
+		for _, id := range []int{firstController, 1} {
+			c.on(id)
+			c.run(command)
+			c.start(id)
+		}
+		c.settle()
+	}
+	const data = "/var/lib/highwater/data"
+	write(15, 'a', "10")
+	restartAfter("cp -a " + data + " " + data + ".snapshot")
+	write(30, 'b', "40")
+	c.awaitHealth() // a restart makes no copy
+	restartAfter("rm -r " + data + " && mv " + data + ".snapshot " + data)
+
+	page := c.page("operations/tiered-storage/copy")
+	page.Await("doctor", fails, shows("another history"))
+	page.Once("--save", shows("Saved"), vary(`epoch-\d+`))
+
+	// The new records have the offsets and the epoch of the saved ones.
+	write(30, 'c', "40")
+	c.run("(highwater tiered diverged --config /etc/highwater/server.properties || true) | grep 'the offsets 10-39, in 3 segments'")
+
+	c.run(`echo '{"partitions":[{"topic":"clicks","partition":0,"offset":10}]}' > first.json && highwater delete-records --offset-json-file first.json`)
+	c.await("grep 'keeping remote segments that are due' /var/log/highwater/server.log")
+	const all, perSegment = 7, 3
+	if keys := segmentKeys(s3); len(keys) != all*perSegment {
+		t.Fatalf("the copy has left %v", keys)
+	}
+	page.Once("take-over", shows("now owns"))
+	wait.Equal(t, (all-1)*perSegment, func() int { return len(segmentKeys(s3)) })
+	c.awaitHealth()
+
+	c.stop(1)
+	c.configure(1, append(properties, manual.Block(t, "docs/operations/tiered-storage/copy.md", "deletions.enable=false"))...)
+	c.check(s3.SetPolicy(strings.Replace(policy, `"s3:DeleteObject",`, "", 1)))
+	page.Once("config check", shows("This node deletes nothing"))
+	c.start(1)
+	page.Once("grep")
 }

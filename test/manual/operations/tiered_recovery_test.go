@@ -59,7 +59,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	// The operator must decide on a first and a last segment that lack an object.
 	loseDisk(2)
 	var leaveOut string
-	keys := s3.Contents().Keys
+	keys := segmentKeys(s3)
 	for _, key := range []string{slices.Min(keys), slices.Max(keys)} {
 		s3.Lose(key)
 		stem, _, _ := strings.Cut(key, ".")

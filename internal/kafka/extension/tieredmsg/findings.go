@@ -18,12 +18,16 @@ type Findings struct {
 	// The store lacks the records of OnlyLocal and Missing. This replica has only the former.
 	OnlyLocal Ranges `json:"onlyLocal,omitempty"`
 	Missing   Ranges `json:"missing,omitempty"`
-	// Unverified has local records about whose objects a working store gives no answer.
+	// Unverified has local records that stay, because the store fails to return their objects.
 	Unverified Ranges `json:"unverified,omitempty"`
 	// A leader takes no writes, because the uploads Ahead go on after its log. With EmptyButStored,
 	// its log is empty, and the store has uploads without an entry.
 	Ahead          Ranges `json:"ahead,omitempty"`
 	EmptyButStored bool   `json:"emptyButStored,omitempty"`
+	// Uncompared is set if the leader of an empty log takes no writes, because the store fails.
+	Uncompared bool `json:"uncompared,omitempty"`
+	// Copy is set if the cluster deletes nothing, because the bucket has another history of it.
+	Copy bool `json:"copy,omitempty"`
 	// CannotFollow is the error that keeps a follower from going on after the remote records.
 	CannotFollow string `json:"cannotFollow,omitempty"`
 	// When tiering is off, the leader names the replicas for which the objects stay, and where the
@@ -37,7 +41,7 @@ type Findings struct {
 // Any reports whether anything is wrong.
 func (f *Findings) Any() bool {
 	ending := len(f.Awaited)+len(f.NotCopiedBack) > 0
-	return ending || f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+	return ending || f.Copy || f.Uncompared || f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
 }
 
 // Ranges are ascending ranges of offsets.

@@ -1,0 +1,39 @@
+package tiered
+
+import "testing"
+
+func TestHeartbeatContradicts(t *testing.T) {
+	own := Heartbeat{Term: 1, Incarnation: "b", Registered: 100, Seen: 200}
+	f := func(what string, h Heartbeat, renews, want bool) {
+		t.Helper()
+		if got := h.Contradicts(own, renews); got != want {
+			t.Errorf("%s: %v", what, got)
+		}
+	}
+	f("its own", Heartbeat{1, "b", 100, 200}, true, false)
+	f("before a restart", Heartbeat{1, "a", 10, 99}, false, false)
+	f("the original has run on", Heartbeat{1, "a", 10, 100}, false, true)
+	f("the original still runs", Heartbeat{1, "a", 10, 150}, true, true)
+	f("the original has restarted", Heartbeat{1, "c", 100, 120}, false, true)
+	f("the log has gone back", Heartbeat{1, "b", 100, 201}, false, true)
+	f("a younger copy", Heartbeat{1, "c", 150, 160}, true, false)
+	f("before a takeover", Heartbeat{0, "a", 10, 900}, false, false)
+	f("another cluster's takeover", Heartbeat{2, "c", 150, 160}, true, true)
+}
+
+func TestOnlyTakeoverEndsCopy(t *testing.T) {
+	var c Catalog
+	f := func(o, want Ownership) {
+		t.Helper()
+		c.Apply(Record{Segment: OwnerRecord(o)})
+		if got := c.Ownership(); got != want {
+			t.Errorf("%+v gives %+v, want %+v", o, got, want)
+		}
+	}
+	f(Ownership{0, true}, Ownership{0, true})
+	f(Ownership{0, false}, Ownership{0, true})
+	f(c.Ownership().TakenOver(), Ownership{1, false})
+	f(Ownership{0, true}, Ownership{1, false})
+	f(Ownership{1, true}, Ownership{1, true})
+	f(Ownership{1, false}, Ownership{1, true})
+}
