@@ -39,6 +39,8 @@ func TestApplyReadsPaths(t *testing.T) {
 	tooltest.WriteIn(t, dir, ".git/b.yaml", "{")
 	tooltest.WriteIn(t, dir, "README.md", "{")
 	must.Succeed(t, os.Symlink(dir, filepath.Join(dir, "shop/loop")))
+	must.Succeed(t, os.Symlink("nowhere", filepath.Join(dir, "shop/notes.txt")))
+	f(2, "the input is empty", "--dry-run", os.DevNull)
 	f(1, "2 to create", "--dry-run", dir, file, "-")
 	f(2, "add --dry-run or --yes", "-")
 	f(2, "has no file that ends in .yaml", dir+"/empty")
@@ -70,6 +72,17 @@ func TestApplyAsks(t *testing.T) {
 	expectApply(t, v, strings.NewReader(""), 1, "In a script, use --yes", file)
 	expectApply(t, v, lateYes(func() { v.Create("a") }), 2, "the cluster has changed", file)
 	expectApply(t, v, lateYes(func() {}), 0, "partitions: 1 -> 2", file)
+
+	file = tooltest.WriteIn(t, t.TempDir(), "a.yaml", resource("KafkaTopic", "a", "config: {retention.ms: 1000}"))
+	firstRecord := func() { v.Run(t.Context(), lookup("console-producer").Run, strings.NewReader("x\n"), "--topic", "a") }
+	expectApply(t, v, lateYes(firstRecord), 2, "the cluster has changed", file)
+}
+
+func TestApplyCantTellWithoutDescribe(t *testing.T) {
+	t.Parallel()
+	v := clitest.StartSecured(t)
+	file := tooltest.WriteIn(t, t.TempDir(), "a.yaml", resource("KafkaTopic", "a", ""))
+	v.Until("ops", lookup("apply").Run, "--dry-run "+file, "the login needs Describe on the topic")
 }
 
 // The guards need configs of the brokers, one of which has a hidden value.
@@ -86,8 +99,8 @@ func TestApplyKnowsTheNodes(t *testing.T) {
 	f(resource("KafkaUser", "node", "authentication: {type: scram-sha-512}, authorization: {type: simple, acls: [{resource: {type: group, name: g}, operations: [Read]}]}"), 0, "now matches")
 	v.Expect("Completed", lookup("configs").Run, "--alter", "--user", "newt", "--add-config", "SCRAM-SHA-512=[password=p]")
 	f(resource("KafkaTopic", "a", ""), 1, "with --node-user", "--prune", "n", "--force")
-	f(resource("KafkaTopic", "a", ""), 0, "- user newt", "--prune", "n", "--node-user", "node")
-	f("", 1, "The files have no topic", "--prune", "a", "--force")
+	f(resource("KafkaTopic", "a", ""), 0, "- user newt", "--prune", "n", "--node-user", "node", "--force")
+	f("kind: Secret", 1, "The files have no topic", "--prune", "a", "--force")
 	f(resource("KafkaUser", "node", ""), 1, "--node-user names it", "--force", "--node-user", "node")
 	first := resource("KafkaUser", "ANONYMOUS", "authorization: {type: simple, acls: [{resource: {type: cluster}, operations: [All]}]}")
 	f(first, 1, "locks out the nodes")

@@ -3,6 +3,7 @@ package apply
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func (t Tool) RunApply(e *tool.Env) int {
 	a := &applier{files: &manifest.Files{}, passwords: map[string]string{}, report: report{State: notStarted}}
 	status := t.run(e, a.run)
 	if a.report.State == incomplete {
-		e.FailLine("The work is incomplete. Repeat the command to finish the rest. Moves that have begun continue meanwhile.")
+		e.FailLine("The work is incomplete. Fix the error, if there is one, and repeat the command to finish the rest. Moves that have begun continue meanwhile.")
 	}
 	e.Result(&a.report, nil)
 	return status
@@ -150,6 +151,9 @@ func (a *applier) compare(o manifest.Options) (*state, *manifest.Plan, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := s.checkAbsent(slices.Sorted(maps.Keys(a.files.Topics))); err != nil {
+		return nil, nil, err
+	}
 	if err := s.readBrokers(); err != nil {
 		return nil, nil, err
 	}
@@ -208,13 +212,7 @@ func (a *applier) show(s *state, plan *manifest.Plan) error {
 	for _, text := range plan.Doubts {
 		forcible = append(forcible, reason{Kind: "unknown", Text: text})
 	}
-	var losers []string
-	for _, c := range a.report.Records {
-		if c.Deletes {
-			losers = append(losers, c.Topic)
-		}
-	}
-	if losers != nil {
+	if losers := losersOf(a.report.Records); losers != nil {
 		forcible = append(forcible, reason{Kind: "deletes-records", Text: "This can delete records of " + clusterview.FirstFew(losers) + "."})
 	}
 	return a.permit(final, forcible)
@@ -266,11 +264,24 @@ func (a *applier) confirm(plan *manifest.Plan) error {
 		return tool.Exit(1)
 	}
 	// The question may have been open for hours.
-	_, now, err := a.compare(a.options)
-	if err == nil && !reflect.DeepEqual(now, plan) {
-		err = errors.New("the cluster has changed since the difference was shown, so nothing was applied; repeat the command")
+	s, now, err := a.compare(a.options)
+	if err != nil {
+		return err
 	}
-	return err
+	if !reflect.DeepEqual(now, plan) || !slices.Equal(losersOf(consequences(a.session.Links(), s, now.Effects)), losersOf(a.report.Records)) {
+		return errors.New("the cluster has changed since the difference was shown, so nothing was applied; repeat the command")
+	}
+	return nil
+}
+
+// losersOf returns the topics that can lose records.
+func losersOf(all []manifest.Consequence) (topics []string) {
+	for _, c := range all {
+		if c.Deletes {
+			topics = append(topics, c.Topic)
+		}
+	}
+	return topics
 }
 
 func factorsOf(plan *manifest.Plan) map[string]int {

@@ -107,6 +107,25 @@ func (s *state) readTopics(wanted func(string) bool) error {
 	return cmp.Or(s.reader.Err, firstErrors(failed))
 }
 
+// checkAbsent fails for a listed topic that may exist, although the list of all topics lacks it.
+func (s *state) checkAbsent(listed []string) error {
+	absent := slices.DeleteFunc(listed, func(name string) bool { return s.Topics[name] != nil })
+	if len(absent) == 0 {
+		return nil
+	}
+	resp, err := s.admin.Metadata("metadata", client.LookUpTopics(absent...))
+	if err != nil {
+		return fmt.Errorf("look for the topics: %w", err)
+	}
+	var hidden []error
+	for _, t := range resp.Topics {
+		if err := codeError(t.ErrorCode, nil); client.Denied(err) {
+			hidden = append(hidden, fmt.Errorf("describe topic %s: %w", describe.Text(t.Topic), needs("Describe on the topic", err)))
+		}
+	}
+	return firstErrors(hidden)
+}
+
 // needs adds the missing right to a refusal.
 func needs(right string, err error) error {
 	if client.Denied(err) {

@@ -32,6 +32,9 @@ func readFiles(files *manifest.Files, paths []string, stdin io.Reader) error {
 			files.Errors = append(files.Errors, err)
 		}
 	}
+	if files.Documents == 0 && files.Errors == nil { // a check for drift would pass
+		return errors.New("the input is empty, as after a template has failed; it needs at least one resource")
+	}
 	return firstErrors(files.Errors)
 }
 
@@ -60,11 +63,13 @@ func (r fileReader) read(path string, named bool) (found bool) {
 		}
 		return true
 	}
+	extension := strings.ToLower(filepath.Ext(path))
+	mayHaveResources := slices.Contains([]string{".yaml", ".yml", ".json"}, extension)
 	info, err := os.Stat(path)
-	if err != nil {
-		return fail(err)
+	if err != nil { // a broken link without an extension may stand for a directory
+		return (named || mayHaveResources || extension == "") && fail(err)
 	}
-	isResource := slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(path))) && info.Mode().IsRegular()
+	isResource := mayHaveResources && info.Mode().IsRegular()
 	if !named && !info.IsDir() && !isResource {
 		return false
 	}

@@ -169,6 +169,9 @@ func consequenceLines(c manifest.Consequence) (lines []string) {
 	if e := c.Expiry; e != nil {
 		var text strings.Builder
 		text.WriteString("This deletes ")
+		if len(e.Notes) > 0 && !e.Estimated { // they say what is unknown
+			text.WriteString("at least ")
+		}
 		if e.Estimated {
 			text.WriteString("about ")
 		}

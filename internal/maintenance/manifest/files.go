@@ -12,6 +12,8 @@ type Files struct {
 	// OnlyCluster, unless it is empty, skips the resources whose label names another cluster.
 	OnlyCluster string
 
+	Documents int // that aren't empty, of any kind
+
 	Topics map[string]*Topic
 	Users  map[string]*User // by User.Name
 	Notes  []string

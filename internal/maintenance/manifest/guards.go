@@ -69,6 +69,17 @@ func (p *planner) guardNodes() {
 	}
 }
 
+// guardSuperUsers is for a user with a password and no ACLs. It can do nothing, unless it is a
+// super user such as the administrator, and the brokers don't name those.
+func (p *planner) guardSuperUsers() {
+	for _, s := range p.Steps {
+		if s.Action == RemoveCredential && !p.cluster.NoAuthorizer && len(p.cluster.Users[s.User].ACLs) == 0 {
+			p.Doubts = append(p.Doubts, fmt.Sprintf("User %s loses its password. It has no ACLs, so it may be a super user. Check that it isn't.", s.User))
+		}
+	}
+	p.Doubts = slices.Compact(p.Doubts)
+}
+
 func clusterACL(op kmsg.ACLOperation) ACL {
 	return ACL{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName, Operation: op}
 }
@@ -129,6 +140,7 @@ func (p *planner) guardAll() {
 		p.Errors = append(p.Errors, fmt.Errorf("no resource has the label strimzi.io/cluster=%s; check --strimzi-cluster, because some have %s", f.OnlyCluster, f.otherCluster))
 	}
 	p.guardNodes()
+	p.guardSuperUsers()
 	if p.cluster.Logins.MayAllowEveryone {
 		p.guardOpenResources()
 	}

@@ -195,3 +195,8 @@ func TestMistypedClusterPrunesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestAdministratorKeepsItsPassword(t *testing.T) {
+	c := clusterOf(t, userFile("root", scram))
+	expect(t, c, userFile("root", "authentication: {type: tls}"), Options{}, "remove-credential root", "doubt: User root loses its password")
+}

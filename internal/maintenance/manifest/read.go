@@ -34,6 +34,7 @@ func (f *Files) Read(path string, text []byte) {
 	}
 	// A real file has fewer nodes than bytes, unless it shares long lists by aliases.
 	r := &reader{Files: f, path: path, budget: 1_000_000 + 20*len(text)}
+	text = bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")) // files with a BOM may have been joined
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	for {
 		var doc yaml.Node
@@ -56,10 +57,17 @@ func syntaxError(path string, text []byte, err error) error {
 	if bytes.Contains(text, []byte("{{")) || bytes.Contains(text, []byte("{%")) {
 		message += "; if this file is a template, render it first"
 	}
+	if strings.Contains(message, "cannot start any token") && bytes.Contains(text, []byte("\t")) {
+		message += "; indent with blanks, not with tabs"
+	}
 	if strings.HasPrefix(message, "line ") {
 		return fmt.Errorf("%s, %s", path, message)
 	}
-	return Place{path, faultyLine(string(text), message)}.Errorf("%s", message)
+	place := Place{path, faultyLine(string(text), message)}
+	if strings.HasPrefix(message, "unknown anchor") { // its name may be a password
+		message = "unknown anchor; put a text that begins with * in quotes"
+	}
+	return place.Errorf("%s", message)
 }
 
 // faultyLine is for the errors without a line: an unknown anchor, a byte that isn't text, and all
@@ -89,6 +97,7 @@ func (r *reader) resource(v value, depth int) {
 	if m.Node == nil {
 		return
 	}
+	r.Documents++
 	kind, api := r.text(m.fields["kind"]), r.text(m.fields["apiVersion"])
 	group, _, _ := strings.Cut(api, "/")
 	// A slip must be an error, because --prune would remove what is skipped.
@@ -107,6 +116,8 @@ func (r *reader) resource(v value, depth int) {
 		r.note(v, "skipped a document without a kind")
 	case kind == "":
 		r.need(m, "kind")
+	case group == apiGroup && !strings.HasPrefix(kind, "Kafka"): // all of that group's kinds begin so
+		r.oneOf(m.fields["kind"], topicKind, userKind)
 	case isForeign || (!isLike(topicKind) && !isLike(userKind)):
 		r.note(v, "skipped a %s of %s", kind, cmp.Or(api, "no API"))
 	default:
