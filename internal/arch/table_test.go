@@ -167,7 +167,7 @@ var packages = []row{
 	{"internal/observe", live, "internal/observe/jolokia internal/insight/meter internal/security/tlsconf"},
 	{"internal/observe/rulefile", live, "internal/observe/jolokia"},
 	{"internal/observe/agents", live, "internal/observe internal/observe/rulefile"},
-	{"internal/maintenance/clusterview", live, "internal/metadata/topicrules internal/insight/rates internal/api/calls internal/log/loss internal/insight/lag internal/insight/timeline internal/insight/activity internal/tiered internal/standby internal/metadata/undelete internal/metadata/safeguard internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness internal/cluster/unclean"},
+	{"internal/maintenance/clusterview", live, "internal/maintenance/preview internal/metadata/topicrules internal/insight/rates internal/api/calls internal/log/loss internal/insight/lag internal/insight/timeline internal/insight/activity internal/tiered internal/standby internal/metadata/undelete internal/metadata/safeguard internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness internal/cluster/unclean"},
 	{"internal/observe/console", live, "internal/maintenance/preview internal/insight/charts internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
 	{"internal/observe/chartsloop", live, "internal/insight/charts internal/insight/meter internal/partition/replica internal/insight/lag"},
 	{"internal/observe/logging", live, ""},

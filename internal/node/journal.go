@@ -85,8 +85,22 @@ func (j *journal) describe(before *metadata.Image, at metadata.Provenance, r sch
 }
 
 func (j *journal) endBatch() {
+	for i := range j.batch.Events {
+		e := &j.batch.Events[i]
+		e.ByCluster = j.ownBatch && (e.Author == timeline.Author{} || createsInternalTopic(e))
+		if !j.ownBatch && j.controller.Leader != kafka.NoBroker && j.controller.Epoch == e.Origin.Epoch {
+			e.LoggedBy = new(j.controller.Leader)
+		}
+	}
 	j.add(j.batch.Events, j.ownBatch)
 	j.batch = timeline.Describer{}
+}
+
+// createsInternalTopic recognizes a broker that creates a topic for its own needs. The event keeps
+// its author, because anybody can choose such a client id.
+func createsInternalTopic(e *timeline.Event) bool {
+	isInternal := kafka.IsInternalTopic(e.Name) || e.Name == kafka.RemoteLogMetadata
+	return e.Author.API == kmsg.CreateTopics.Name() && isInternal && nodeClientID.MatchString(e.Author.ClientID)
 }
 
 // noteController adds an election. The first controller that a node hears of may be an old one.

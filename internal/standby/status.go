@@ -30,6 +30,11 @@ type Status struct {
 	// LagOffsets counts the offsets that the copies are known to lack. A promotion loses at least
 	// these.
 	LagOffsets int64 `json:"Behind"`
+	// Unheard counts the partitions that can't be copied, and whose end at the source is not known,
+	// as after a restart. LagOffsets leaves them out.
+	Unheard int `json:",omitempty"`
+	// StandbyAddress is a broker of this primary's standby. Only the standby knows its lag.
+	StandbyAddress string `json:",omitempty"`
 	// Rewinding counts the partitions that copy nothing until their replicas have truncated them.
 	Rewinding int
 	// CopyIncomplete means that a promotion may lose records of any age, whatever LagMs says. It is
@@ -100,10 +105,14 @@ func (s *Status) Loss() string {
 	if s.Damaged {
 		return "The copy has damaged or missing records. A promotion may lose records of any age."
 	}
-	if s.CopyIncomplete {
-		return fmt.Sprintf("The copy is still being filled. A promotion would lose at least %d records, and may lose records of any age.", s.LagOffsets)
+	amount := fmt.Sprintf("at least %d records", s.LagOffsets)
+	if s.Unheard > 0 && s.LagOffsets == 0 {
+		amount = "an unknown number of records"
 	}
-	return fmt.Sprintf("A promotion would lose at least %d records, and may lose all that the source took in the last %d ms.", s.LagOffsets, s.LagMs)
+	if s.CopyIncomplete {
+		return fmt.Sprintf("The copy is still being filled. A promotion would lose %s, and may lose records of any age.", amount)
+	}
+	return fmt.Sprintf("A promotion would lose %s, and may lose all that the source took in the last %d ms.", amount, s.LagMs)
 }
 
 // Findings returns the problems and warnings, and the lag if it is one.
@@ -130,6 +139,9 @@ func Describe(v *View) *Status {
 	}
 	if v.Peer != nil {
 		out.PeerRole = v.partner().Role
+	}
+	if s.Role == pair.Primary && out.PeerRole == pair.Standby && len(v.Peer.Brokers) > 0 {
+		out.StandbyAddress = v.Peer.Brokers[0].Address
 	}
 	if out.PeerRole == pair.Standby && (v.Peer.State.SourceDiverged || (out.AwaitsPeer && !v.Peer.Confirms(v.Image, s))) {
 		add(&out.Problems, standbyIsNewer)
@@ -183,6 +195,10 @@ func (s *Status) describeCopy(v *View) {
 	troubled := map[string][]string{}
 	for _, r := range v.Reports {
 		s.LagMs, s.LagOffsets = max(s.LagMs, v.Now.UnixMilli()-r.CaughtUpAt), s.LagOffsets+KnownLoss(r.Fork)
+		isCopied := !v.State.PollsOffsets || !kafka.IsInternalTopic(NameOf(v.Image, r.TopicIDPartition).Topic)
+		if r.SourceHighWatermark < 0 && isCopied && (v.Peer == nil || r.Problem != "") {
+			s.Unheard++
+		}
 		if r.Problem != "" && r.LeaderEpoch != kafka.NoLeaderEpoch {
 			troubled[r.Problem] = append(troubled[r.Problem], Name(v.Image, r.TopicIDPartition))
 		}

@@ -20,8 +20,8 @@ export interface Session {
   lab: boolean;
 }
 
-/** Healthy, copying, under-replicated, refusing writes, offline. */
-export type State = 0 | 1 | 2 | 3 | 4;
+/** Healthy, copying, under-replicated, unknown, refusing writes, offline. */
+export type State = 0 | 1 | 2 | 3 | 4 | 5;
 
 export interface Problem {
   harms: boolean;
@@ -45,10 +45,10 @@ export interface Broker {
   id: number;
   rack: string;
   address: string;
-  state: "up" | "fenced" | "silent";
-  leaders: number;
+  state: "up" | "fenced" | "silent" | "unknown";
+  leaders: number | null;
   replicas: number;
-  lagging: number;
+  lagging: number | null;
   dirs: Dir[];
   findings: string[];
 }
@@ -88,7 +88,7 @@ export interface Move {
   adding: number[];
   removing: number[];
   total: number;
-  left: number;
+  left: number | null;
   stuck: string;
 }
 
@@ -130,7 +130,7 @@ export interface Standby {
   peer: string;
   peerRole: string;
   lag: number;
-  behind: number;
+  behind: number | null;
   loss: string;
   notes: string[];
   commands: { when: string; verb: string; line: string }[];
@@ -144,7 +144,8 @@ export interface Promotion {
 }
 
 export interface Cluster {
-  headline: { tone: "good" | "warn" | "bad"; text: string };
+  headline: { tone: "good" | "info" | "warn" | "bad"; text: string };
+  outdated: boolean;
   standby: Standby | null;
   keepsDeleted: number;
   problems: Problem[];
@@ -153,7 +154,7 @@ export interface Cluster {
   brokers: Broker[];
   quorum: Quorum | null;
   topics: Topic[];
-  moves: Move[];
+  moves: Move[] | null;
   partitions: Partition[];
   safeguards: Record<string, string> | null;
   topic: { configs: Config[]; note: string; denied: string[]; acls: string[][] } | null;
@@ -235,7 +236,7 @@ export interface Position {
   verdict?: Amount & { cause: Cause };
   topic: string;
   partition: number;
-  offset: number;
+  offset: number | null;
   end: number | null;
   lag: number | null;
 }
@@ -332,6 +333,7 @@ export interface LabNode {
 export interface LabEvent {
   at: number;
   kind: "fault" | "repair" | "election" | "isr" | "truncation";
+  node: number;
   text: string;
 }
 
@@ -360,6 +362,7 @@ export interface Reset {
   from: number;
   to: number;
   skipped: number;
+  maySkip?: number;
 }
 
 export interface Expiry {

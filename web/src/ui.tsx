@@ -2,7 +2,7 @@
 
 import type { ComponentChildren as Children } from "preact";
 import { useEffect } from "preact/hooks";
-import { useSession, type Watched } from "./api";
+import { usePoll, useSession, type Watched } from "./api";
 import { many } from "./format";
 import { setParameter } from "./router";
 import type { Problem, State } from "./types";
@@ -17,8 +17,9 @@ const states: Record<State, [Tone, string]> = {
   0: ["good", "Healthy"],
   1: ["info", "Copying"],
   2: ["warn", "Under-replicated"],
-  3: ["bad", "Refusing writes"],
-  4: ["bad", "Offline"],
+  3: ["plain", "Unknown"],
+  4: ["bad", "Refusing writes"],
+  5: ["bad", "Offline"],
 };
 
 export const stateName = (state: State) => states[state][1];
@@ -34,11 +35,13 @@ interface PageProps<T> {
   actions?: Children;
   /** Shown also without data. */
   top?: Children;
+  /** Its data doesn't depend on the controllers. */
+  live?: boolean;
   watched: Watched<T>;
   children: (data: T) => Children;
 }
 
-export function Page<T>({ title, about, parent, actions, top, watched: { data, error, role }, children }: PageProps<T>) {
+export function Page<T>({ title, about, parent, actions, top, live, watched: { data, error, role }, children }: PageProps<T>) {
   const { cluster } = useSession();
   useEffect(() => {
     document.title = `${title} · ${cluster} · Highwater`;
@@ -63,10 +66,11 @@ export function Page<T>({ title, about, parent, actions, top, watched: { data, e
       </header>
       {top}
       {error && (
-        <p class="notice bad" role="alert">
+        <p class={`notice bad ${data ? "stale" : ""}`} role="alert">
           {error} {data && "What you see below may be outdated."}
         </p>
       )}
+      {data && !live && (typeof data === "object" && "outdated" in data ? !!data.outdated && <Outdated /> : <OutdatedWithoutMajority />)}
       {data
         ? children(data)
         : !error && (
@@ -76,6 +80,20 @@ export function Page<T>({ title, about, parent, actions, top, watched: { data, e
           )}
     </>
   );
+}
+
+/** The style sheet marks every sign of health, and every empty list, on a page that has this notice. */
+function Outdated() {
+  return (
+    <p class="outdated" role="status">
+      This page may be outdated. <a href="quorum">No active controller answers</a>, so the brokers only repeat what they have last heard.
+    </p>
+  );
+}
+
+function OutdatedWithoutMajority() {
+  const { data } = usePoll<{ outdated: boolean; denied: boolean }>("majority", {}, (m) => (m.denied ? 60_000 : 5000));
+  return data?.outdated ? <Outdated /> : null;
 }
 
 export function Headline({ tone, text }: { tone: Tone; text: string }) {

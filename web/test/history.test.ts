@@ -59,12 +59,30 @@ test("a group's lag has a history", async () => {
   await card("Lag in records").getByText("2", { exact: true }).and(page.locator("strong")).waitFor();
 });
 
-test("the charts name a broker that they lack", async () => {
-  process.kill(dev.pids[2] ?? assert.fail("no third node"), "SIGKILL");
+test("what a dead node knew is missing, not zero or nobody", async () => {
+  await page.goto(`${dev.url}quorum`);
+  const id = Number((await page.locator(".stat strong").first().innerText()).replace("Node ", ""));
+  await dev.tool(`topics --create --topic busy --replica-assignment ${id}:${(id % 3) + 1}`);
+  await dev.tool("configs --alter --topic busy --add-config retention.ms=777000");
+  await dev.tool("console-producer --topic busy", [], { input: "a\n" });
+  await page.goto(`${dev.url}topics/busy`);
+  await card("Records per second")
+    .getByText(/Highest: 0\.\d/)
+    .waitFor();
+  process.kill(dev.pids[id - 1] ?? assert.fail("no active controller"), "SIGKILL");
   await page.goto(`${dev.url}changes`);
-  await see(page, "Broker 3 left the cluster");
-  await see(page, "What only node 3 knows is missing");
+  await see(page, `Broker ${id} left the cluster`);
+  await see(page, `What only node ${id} knows is missing`);
+  const entry = page.getByRole("listitem").filter({ hasText: "was set to 777000" });
+  assert.match(await entry.innerText(), new RegExp(`unknown here who did this: see the log of node ${id}`));
+  await page.goto(`${dev.url}topics/busy`);
+  await see(page, `The charts lack broker ${id}`);
+  const { gap, plot } = await card("Records per second").evaluate((card) => ({
+    gap: card.querySelector(".gap")?.getBoundingClientRect().right ?? 0,
+    plot: [...card.querySelectorAll(".change-mark.bad")].at(-1)?.getBoundingClientRect().left ?? Number.POSITIVE_INFINITY,
+  }));
+  assert.ok(gap >= plot, `the hatching ends at ${gap}, before the broker's end at ${plot}`);
   await page.goto(`${dev.url}brokers`);
-  await see(page, "The charts lack broker 3");
+  await see(page, `The charts lack broker ${id}`);
   await page.locator(".change-mark.bad").first().waitFor();
 });

@@ -52,6 +52,20 @@ test("the lab from start to end", async (t) => {
   await press(page, "Freeze it");
   await see(page, "See who leads next, and why");
   await readMore(3);
+  await page.locator(".node.frozen").getByRole("button", { name: "Kill" }).click();
+  await press(page, "Kill it");
+  await page.locator(".node.dead").waitFor();
+  assert.match(await guide.innerText(), /See who leads next, and why/); // it was no follower
+  await follow(/^Restart node/);
+  await see(page, "Nothing was lost");
+  await page.locator(".node:not(.leads)").first().getByRole("button", { name: "Freeze" }).click();
+  await press(page, "Freeze it");
+  await see(page, "It was only a follower.");
+  assert.doesNotMatch(await page.locator(".node.frozen").innerText(), /in sync/);
+  await press(page, "acks=1");
+  await page.getByRole("button", { name: "acks=1", pressed: true }).waitFor();
+  assert.doesNotMatch(await guide.innerText(), /cut off/);
+  await press(page, "acks=all");
   await follow(/^Thaw node/);
   await see(page, "Nothing was lost");
   await readMore(3);

@@ -178,6 +178,7 @@ test("a table of 10,000 partitions draws only what is visible", async (t) => {
   }));
   const data: Cluster = {
     headline: { tone: "good", text: "" },
+    outdated: false,
     standby: null,
     problems: [],
     note: "",

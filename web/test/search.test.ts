@@ -77,7 +77,15 @@ test("records of open and aborted transactions are labelled", async () => {
     return page.locator("tbody tr").first().innerText();
   };
   assert.match(await firstMatch(), /Open transaction/);
+  await dev.tool("console-producer --topic payments", [], { input: "behind\n" });
+  await page.goto(`${dev.url}topics/payments/messages`);
+  await page
+    .getByRole("row", { name: "behind" })
+    .getByRole("button", { name: /^Show offset/ })
+    .click();
+  await page.getByRole("dialog").getByText("when an older transaction has ended").waitFor();
   await dev.tool(`${words} --num-records 1`); // aborts the transaction of its predecessor
+  await page.getByRole("dialog").getByText("get this record now").waitFor();
   assert.match(await firstMatch(), /Aborted/);
   await inspect(page, "search-aborted");
   await page

@@ -21,9 +21,11 @@ highwater.console.cluster.name=west ${hostile}
 `,
     );
     await run(["storage", "format", "-t", "Zp4hN7sLQe2uWb9xKd6TgA", "-c", properties, "--ignore-formatted"]);
-    await run(["server-start", properties], { until: /Kafka Server started/ });
-    const token = readFileSync(path(`west-${port}/highwater-console-token`), "utf8").trim();
-    return { bootstrap: `127.0.0.1:${port}`, url: `http://127.0.0.1:${port + 2}/`, token };
+    const start = async () => {
+      const { child } = await run(["server-start", properties], { until: /Kafka Server started/ });
+      return { child, token: readFileSync(path(`west-${port}/highwater-console-token`), "utf8").trim() };
+    };
+    return { bootstrap: `127.0.0.1:${port}`, url: `http://127.0.0.1:${port + 2}/`, start, ...(await start()) };
   });
 }
 
@@ -31,7 +33,7 @@ test("is it safe to promote?", async (t) => {
   const east = await startDev(1, "east");
   const west = await startWest();
   await east.tool("console-producer --topic orders", [], { input: "a\n" });
-  const page = await open(`${west.url}standby`, west.token);
+  let page = await open(`${west.url}standby`, west.token);
   await see(page, "This cluster is not part of a pair.");
   await inspect(page, "standby-empty");
 
@@ -42,6 +44,25 @@ test("is it safe to promote?", async (t) => {
   await press(page, "Is it safe to promote?");
   await see(page, "No, it is not safe.");
   await press(page, "Close");
+  await t.test("the primary leaves the lag to its standby", async () => {
+    const primary = await open(`${east.url}standby`);
+    await see(primary, "Only the standby knows how far it is behind.");
+    await see(primary, `highwater standby status --bootstrap-server ${west.bootstrap}`);
+    await inspect(primary, "standby-primary");
+    await primary.close();
+  });
+
+  await t.test("a topic's pages show the standby's copy", async () => {
+    for (const [tab, row] of [
+      ["", /^0 Healthy .* 0 1 \d+ B/],
+      ["/messages", / a \d{4}-/],
+      ["/search?by=text&text=a", / a \d{4}-/],
+      ["/settings", /^retention\.ms /],
+    ] as const) {
+      await page.goto(`${west.url}topics/orders${tab}`);
+      await page.getByRole("row", { name: row }).first().waitFor();
+    }
+  });
 
   for (const [address, button] of [
     ["topics", "Create a topic"],
@@ -88,6 +109,14 @@ test("is it safe to promote?", async (t) => {
   });
   await inspect(page, "standby-plan");
   await press(page, "Close");
+
+  await t.test("after a restart, the number of missing records is unknown", async () => {
+    await stop(west.child);
+    page = await open(`${west.url}standby`, (await west.start()).token);
+    await see(page, "A promotion would lose an unknown number of records");
+    await page.locator(".stat", { hasText: "Records not copied" }).getByText("Unknown").waitFor();
+    await run(["standby", "status", "--bootstrap-server", west.bootstrap], { until: /would lose an unknown number of records/ });
+  });
 
   const [program, ...words] = (await page.locator("pre").innerText()).split(" ");
   assert.equal(program, "highwater");

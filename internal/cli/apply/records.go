@@ -1,11 +1,8 @@
 package apply
 
 import (
-	"cmp"
 	"slices"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
@@ -61,7 +58,8 @@ func readLogs(links *client.Links, s *state, keys []kafka.TopicPartition, byTime
 	}
 	list(logs.Ends, keys, latest)
 	var v clusterview.View
-	_ = clusterview.Reader{Links: links, Lenient: true}.ReadBrokers(&v) // an error only means fewer sizes
+	reader := clusterview.Reader{Links: links, Lenient: true}
+	_ = reader.ReadBrokers(&v) // an error only means fewer sizes
 	for _, key := range keys {
 		if r := v.Reports[s.leaders[key]]; r != nil {
 			if size, known := r.Sizes[key]; known {
@@ -69,59 +67,6 @@ func readLogs(links *client.Links, s *state, keys []kafka.TopicPartition, byTime
 			}
 		}
 	}
-	var err error
-	if logs.Groups, err = readGroups(s.admin); err != nil {
-		logs.Notes = []string{"The groups could not be listed: " + err.Error()}
-	}
+	logs.Groups, logs.Notes = reader.GroupsForPreview()
 	return logs
-}
-
-func readGroups(a *client.Admin) (groups []preview.Group, _ error) {
-	listed, err := a.ListGroups(nil, nil)
-	var consumers, shares []string
-	for _, g := range listed {
-		if g.ProtocolType == "share" {
-			shares = append(shares, g.Group)
-		} else {
-			consumers = append(consumers, g.Group)
-		}
-	}
-	for id, answer := range a.OffsetsOfGroups(false, consumers...) {
-		g := preview.Group{ID: id, Commits: map[kafka.TopicPartition]int64{}, Partial: answer.Err != nil}
-		for key, c := range answer.Value {
-			g.Commits[key] = c.Offset
-		}
-		groups = append(groups, g)
-	}
-	for id, answer := range shareOffsets().Ask(a, shares...) {
-		groups = append(groups, preview.Group{ID: id, Commits: answer.Value, Partial: answer.Err != nil})
-	}
-	return groups, err
-}
-
-func shareOffsets() client.CoordinatorCall[map[kafka.TopicPartition]int64] {
-	return client.CoordinatorCall[map[kafka.TopicPartition]int64]{
-		Name: "listShareGroupOffsets",
-		Request: func(ids []string) kmsg.Request {
-			req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-			for _, id := range ids {
-				req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: id})
-			}
-			return req
-		},
-		Read: func(_ []string, resp kmsg.Response, answer func(string, map[kafka.TopicPartition]int64, error)) {
-			for _, g := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
-				starts, err := map[kafka.TopicPartition]int64{}, codeError(g.ErrorCode, g.ErrorMessage)
-				for _, t := range g.Topics {
-					for _, p := range t.Partitions {
-						err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))
-						if p.StartOffset >= 0 {
-							starts[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.StartOffset
-						}
-					}
-				}
-				answer(g.GroupID, starts, err)
-			}
-		},
-	}
 }

@@ -69,6 +69,7 @@ type labNode struct {
 type labEvent struct {
 	At   int64  `json:"at"`
 	Kind string `json:"kind"` // fault, repair, election, isr or truncation
+	Node int    `json:"node"` // for an election, the leader before it
 	Text string `json:"text"`
 }
 
@@ -276,22 +277,22 @@ func (l *devLab) setCondition(id int, now condition) {
 	switch n.Condition = now; {
 	case was == now || (was == starting && now == running):
 	case now == dead:
-		l.tell("fault", "Node %d is dead. The kernel has closed its connections, so the others notice at once.", id)
+		l.tell("fault", id, "Node %d is dead. The kernel has closed its connections, so the others notice at once.", id)
 	case now == frozen:
-		l.tell("fault", "Node %d is frozen. Its connections stay open, so the others notice only its silence.", id)
+		l.tell("fault", id, "Node %d is frozen. Its connections stay open, so the others notice only its silence.", id)
 	case now == cutOff:
-		l.tell("fault", "Node %d is cut off from the other nodes. Clients still reach it.", id)
+		l.tell("fault", id, "Node %d is cut off from the other nodes. Clients still reach it.", id)
 	case now == starting:
-		l.tell("repair", "Node %d starts again, with the log on its disk.", id)
+		l.tell("repair", id, "Node %d starts again, with the log on its disk.", id)
 	default:
-		l.tell("repair", "Node %d hears the others again.", id)
+		l.tell("repair", id, "Node %d hears the others again.", id)
 	}
 	l.steerLoad()
 }
 
-func (l *devLab) tell(kind, format string, args ...any) {
+func (l *devLab) tell(kind string, node int, format string, args ...any) {
 	old := l.picture.Events
-	l.picture.Events = append(slices.Clone(old[max(len(old)+1-mostEvents, 0):]), labEvent{time.Now().UnixMilli(), kind, fmt.Sprintf(format, args...)})
+	l.picture.Events = append(slices.Clone(old[max(len(old)+1-mostEvents, 0):]), labEvent{time.Now().UnixMilli(), kind, node, fmt.Sprintf(format, args...)})
 }
 
 // steerLoad takes the clients away from a silent node once it is replaced. Otherwise the lab would
@@ -309,7 +310,7 @@ func (l *devLab) steerLoad() {
 func (l *devLab) noteLog(i int, log []epochRange) {
 	n := &l.picture.Nodes[i]
 	if from, to := dropped(n.Log, log); from < to && len(log) > 0 {
-		l.tell("truncation", "Node %d has dropped offsets %d to %d. They were never committed, and the new leader has other records there.", n.ID, from, to-1)
+		l.tell("truncation", n.ID, "Node %d has dropped offsets %d to %d. They were never committed, and the new leader has other records there.", n.ID, from, to-1)
 	}
 	n.Log = log
 }
@@ -330,16 +331,16 @@ func (l *devLab) noteLeadership(n *labNode) {
 		return
 	}
 	if now.Leader != was.Leader {
-		l.tell("election", "%s", explainElection(was, now))
+		l.tell("election", int(was.Leader), "%s", explainElection(was, now))
 	}
 	for _, id := range now.Replicas {
 		switch before, after := slices.Contains(was.ISR, id), slices.Contains(now.ISR, id); {
 		case before && !after && len(now.ISR) < l.picture.MinISR:
-			l.tell("isr", "Node %d has left the ISR. That leaves fewer than min.insync.replicas=%d, so writes with acks=all are refused.", id, l.picture.MinISR)
+			l.tell("isr", int(id), "Node %d has left the ISR. That leaves fewer than min.insync.replicas=%d, so writes with acks=all are refused.", id, l.picture.MinISR)
 		case before && !after:
-			l.tell("isr", "Node %d has left the ISR, so the high watermark no longer waits for it.", id)
+			l.tell("isr", int(id), "Node %d has left the ISR, so the high watermark no longer waits for it.", id)
 		case after && !before:
-			l.tell("isr", "Node %d has caught up, and is in the ISR again.", id)
+			l.tell("isr", int(id), "Node %d has caught up, and is in the ISR again.", id)
 		}
 	}
 	l.steerLoad()

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 const aboutDoctor = `Finds what is wrong with a cluster, and shows the evidence: brokers that are down or lag, full or failed disks,
@@ -81,6 +82,7 @@ func hasFinding(items []checkupItem) bool {
 
 var stateKinds = map[clusterview.State]string{
 	clusterview.Copying: "copying", clusterview.UnderReplicated: "under-replicated", clusterview.RefusingWrites: "refusing-writes", clusterview.Offline: "offline",
+	clusterview.Unknown: "unknown",
 }
 
 const noQuorumAdvice = "Start a majority of the controllers, if fewer run. A controller that has lost metadata doesn't vote until the others have elected a leader. If too few controllers still have their metadata to form a majority, see highwater help quorum-recover.\n" +
@@ -168,7 +170,9 @@ func (m *maintenance) addDiagnosis(c *checkup, x *clusterview.Diagnosis, recover
 	for _, state := range slices.Sorted(maps.Keys(states)) {
 		c.add(checkupItem{Level: levelState, Kind: stateKinds[state], Title: string(state), Names: states[state]})
 	}
-	if len(states[clusterview.Offline]) > 0 && !recovering {
+	// A leader that only doesn't answer here is no reason for an unclean election.
+	leaderless := func(p safety.Partition) bool { return x.ListedState(p) == clusterview.Offline }
+	if slices.ContainsFunc(x.Partitions, leaderless) && !recovering {
 		c.add(checkupItem{Level: levelNote, Kind: "election", Title: clusterview.OfflineAdvice, Advice: x.ElectionAdvice()})
 	}
 	c.addList(levelNote, "racks", "Racks:", x.RackLines(), "")

@@ -21,6 +21,8 @@ type Item struct {
 	LostEnd *positions.LostEnd
 	// MovedBack, in a summary, is a recent move to a lost end. It may be nil.
 	MovedBack *positions.Move
+	// Position, in a summary, is State.FirstUnfinished. It is nil if that is the start offset.
+	Position *kafka.Offset
 }
 
 // RequestItems returns the partitions of a request.
@@ -103,7 +105,8 @@ func ResponseItems(group string, resp kmsg.Response) (items []Item) {
 					Finished: p.DeliveryCompleteCount,
 				}
 				items = append(items, Item{Key: Key{group, t.TopicID, p.Partition}, State: state, Err: errorOf(p.ErrorCode, p.ErrorMessage),
-					MovedBack: optional[positions.Move](extension.MovedBack, &p.UnknownTags)})
+					MovedBack: optional[positions.Move](extension.MovedBack, &p.UnknownTags),
+					Position:  optional[kafka.Offset](extension.FirstUnfinished, &p.UnknownTags)})
 			}
 		}
 	}
@@ -189,6 +192,9 @@ func Response(kind kmsg.Key, items []Item) kmsg.Response {
 			p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount = it.StateEpoch, int32(it.LeaderEpoch), it.StartOffset, it.Finished
 			if it.MovedBack != nil {
 				extension.MovedBack.SetJSON(&p.UnknownTags, it.MovedBack)
+			}
+			if it.Position != nil {
+				extension.FirstUnfinished.SetJSON(&p.UnknownTags, it.Position)
 			}
 		}
 	}

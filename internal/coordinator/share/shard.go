@@ -70,6 +70,9 @@ func (s *Shard) summary(k Key) State {
 	}
 	summary := x.State
 	summary.Batches = nil
+	if next := x.FirstUnfinished(); next > x.StartOffset {
+		summary.Batches = []Batch{{First: x.StartOffset, Last: next - 1, Status: Archived}}
+	}
 	return summary
 }
 
@@ -114,6 +117,9 @@ func (s *Shard) Handle(now time.Time, call coordinator.Call, kind kmsg.Key, it *
 		var changed bool
 		if it.State, changed = s.uncommitted.Get(it.Key); !changed {
 			it.State = s.summary(it.Key)
+		}
+		if next := it.FirstUnfinished(); next > it.StartOffset {
+			it.Position, it.Batches = &next, nil
 		}
 		if m, ok := s.moves[it.Key]; ok {
 			it.MovedBack = &m

@@ -52,6 +52,19 @@ type State struct {
 	Batches []Batch
 }
 
+// FirstUnfinished returns the group's position. StartOffset trails it, because a leader moves its
+// start only after the acknowledgement is written, and stores that with the next write.
+func (s State) FirstUnfinished() kafka.Offset {
+	next := s.StartOffset
+	for _, b := range s.Batches {
+		if next < 0 || b.First > next || !b.Status.Finished() {
+			break
+		}
+		next = max(next, b.Last+1)
+	}
+	return next
+}
+
 // Batch is a range of offsets with the same status and delivery count.
 type Batch struct {
 	First, Last kafka.Offset

@@ -126,7 +126,9 @@ func (h *History) AddLags(lags []Lag) {
 		}
 	}
 	h.lagEnd, h.lag = end, 0
+	someUnknown := false
 	for _, l := range lags {
+		someUnknown = someUnknown || l.Records == Unknown
 		h.lag += float32(max(l.Records, 0))
 		row := h.groups.admit(l.Group, max(l.Records, 0), end-1, end)
 		if row == nil {
@@ -137,6 +139,9 @@ func (h *History) AddLags(lags []Lag) {
 		for _, topic := range l.Topics {
 			row.addSource(topic)
 		}
+	}
+	if someUnknown && h.lag == 0 { // it would look like a recovery
+		h.lag = Unknown
 	}
 	h.broker.values[slices.Index(brokerMetrics, LagRecords)][(end-1)%slots] = h.lag
 }

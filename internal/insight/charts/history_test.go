@@ -105,7 +105,7 @@ func TestLag(t *testing.T) {
 	}
 	r := read(h, -1, 1, 11, "g")
 	check(t, r.Groups["g"][LagRecords], "[-1 5 5 0 -1 3 -1 -1 7 7 -1]")
-	check(t, r.Broker[LagRecords], "[-1 5 5 0 0 3 0 0 7 7 -1]")
+	check(t, r.Broker[LagRecords], "[-1 5 5 0 -1 3 0 0 7 7 -1]")
 }
 
 func TestMemoryIsBounded(t *testing.T) {

@@ -93,7 +93,8 @@ const (
 // Position is a group's place in a partition.
 type Position struct {
 	kafka.TopicPartition
-	// Offset is the committed offset, or a share group's start offset. The lag counts from it.
+	// Offset is the committed offset, or the first that a share group hasn't finished. The lag
+	// counts from it.
 	Offset kafka.Offset
 	// DeliveryCompleteCount counts the later records that a share group is done with. They are no
 	// lag.

@@ -256,7 +256,19 @@ func returns(events []Event) (departures []Event) {
 // flaps reports whether members keep coming and going right now.
 func (t *evaluation) flaps() bool {
 	left := returns(t.recent(2 * time.Minute))
-	return len(left) >= 3 && t.now.Sub(left[len(left)-1].At) < usualPatience
+	if len(left) < 3 || t.now.Sub(left[len(left)-1].At) >= usualPatience {
+		return false
+	}
+	return t.Members > 0 || !t.endedInOrder(left[len(left)-2].At)
+}
+
+// endedInOrder tells a consumer that was run a few times from one that keeps crashing, and is
+// between two starts. Its last run, which came after a time, has moved a commit or left nothing.
+func (t *evaluation) endedInOrder(after time.Time) bool {
+	const precision = time.Second // of a ProgressTracker
+	moved := func(p Position) bool { return p.Progress.UnchangedFor < t.now.Sub(after)+precision }
+	waits := func(p Position) bool { return p.unread() }
+	return len(t.Positions) > 0 && (slices.ContainsFunc(t.Positions, moved) || !slices.ContainsFunc(t.Positions, waits))
 }
 
 // slowCycles holds three rounds of a member that exceeds the default max.poll.interval.ms.

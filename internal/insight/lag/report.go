@@ -73,7 +73,7 @@ type Topic struct {
 // Partition is a group's lag in one partition.
 type Partition struct {
 	Partition     int32        `json:"partition"`
-	Offset        kafka.Offset `json:"offset"` // the commit, or -1 without one
+	Offset        kafka.Offset `json:"offset"` // the position, or -1 if unknown
 	HighWatermark kafka.Offset `json:"end"`    // -1 if unknown
 	Amount
 	Cause  Cause   `json:"cause"`

@@ -38,7 +38,7 @@ func (may Access) Visible(events []Event) (visible []Event) {
 			}
 		}
 		if !seesCluster {
-			e.Author = Author{}
+			e.Author, e.LoggedBy = Author{}, nil
 		}
 		isSetting := e.Action == AlterConfig || e.Action == AlterQuota || e.Action == AlterLogLevel
 		if isSetting && !may.on(kmsg.ACLOperationDescribeConfigs, e.Kind, e.Name) {

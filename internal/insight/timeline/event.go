@@ -22,6 +22,11 @@ type Event struct {
 	Count      int         `json:"count,omitempty"`
 	Partitions []Partition `json:"partitions,omitempty"`
 	Author     Author      `json:"author,omitzero"`
+	// ByCluster means that no user has asked for it; Author is then zero, or a broker. Without
+	// both, the user is unknown: only the controller that wrote the change knows, while it runs.
+	ByCluster bool `json:"byCluster,omitempty"`
+	// LoggedBy is that controller, whose log has the user. It is nil if that isn't known either.
+	LoggedBy *kafka.BrokerID `json:"loggedBy,omitempty"`
 	// Origin is set if several nodes know the event.
 	Origin Origin `json:"origin,omitzero"`
 }
@@ -179,13 +184,14 @@ const sumWindow = 5 * time.Second
 // joined across an event without partitions, because that one may be the cause of what follows.
 func Sum(events []Event) (sums []Event) {
 	type class struct {
-		action Action
-		name   string
-		author Author
+		action    Action
+		name      string
+		author    Author
+		byCluster bool
 	}
 	open, barrier := map[class]int{}, 0
 	for _, e := range events {
-		c := class{e.Action, e.Name, e.Author}
+		c := class{e.Action, e.Name, e.Author, e.ByCluster}
 		switch i, ok := open[c]; {
 		case e.Count == 0:
 			sums = append(sums, e)

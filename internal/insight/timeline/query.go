@@ -92,9 +92,12 @@ func cutBatch(events []Event) (batch, rest []Event) {
 
 // saysMore compares two nodes' events for the same batch.
 func saysMore(a, b []Event) bool {
-	hasAuthor := func(e Event) bool { return e.Author != Author{} }
-	if inA, inB := slices.ContainsFunc(a, hasAuthor), slices.ContainsFunc(b, hasAuthor); inA != inB {
-		return inA
+	knowsAuthor := func(e Event) bool { return e.Author != Author{} || e.ByCluster }
+	knowsLog := func(e Event) bool { return e.LoggedBy != nil }
+	for _, knows := range []func(Event) bool{knowsAuthor, knowsLog} {
+		if inA, inB := slices.ContainsFunc(a, knows), slices.ContainsFunc(b, knows); inA != inB {
+			return inA
+		}
 	}
 	return len(a) > len(b)
 }

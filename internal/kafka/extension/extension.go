@@ -63,6 +63,7 @@ var (
 	ReportedEnd     = field("AlterPartition, partition", 18520)
 	LeadersEnd      = field("ReadShareGroupState, partition", 18519)
 	MovedBack       = field("ReadShareGroupStateSummary, partition", 18519)
+	FirstUnfinished = field("ReadShareGroupStateSummary, partition", 18520)
 	KnownFacts      = field("the record OffsetCommitValue", 18519)
 	CommitExpiry    = field("the record OffsetCommitValue", 18520)
 	RestoreBatches  = field("DescribeCluster", 18611)

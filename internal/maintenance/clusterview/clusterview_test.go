@@ -188,6 +188,7 @@ func TestDoctor(t *testing.T) {
 		}
 	}
 	f(copied(0), link, "110 offsets behind and has copied nothing")
+	f(func(x *Diagnosis) { copied(0)(x); throttle("0:3")(x) }, "1.0 kB/s", "too short to see whether it advances")
 	f(copied(5), link, "no faster")
 	f(copied(30), link, "catching up, about 4s left")
 }
@@ -212,6 +213,29 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 	f(nil, nil, 1, "Offline")
 }
 
+func TestStateWithoutAnswers(t *testing.T) {
+	f := func(noQuorum error, silent kafka.BrokerID, isr []int32, want State) {
+		t.Helper()
+		x := &Diagnosis{View: laggingView(), NoQuorum: noQuorum}
+		x.readEdited(func(_ *Report, t *kmsg.MetadataResponseTopic) { t.Partitions[0].ISR = isr })
+		if r := x.Reports[silent]; r != nil {
+			r.Err = context.DeadlineExceeded
+		}
+		if got := x.State(x.Partitions[0]); got != want {
+			t.Errorf("%v, broker %d silent, ISR %v: %q, want %q", noQuorum, silent, isr, got, want)
+		}
+	}
+	all, lost := []int32{1, 2, 3}, context.DeadlineExceeded
+	f(nil, 0, all, Healthy)
+	f(nil, 3, all, UnderReplicated)
+	f(nil, 1, all, Offline)
+	f(lost, 0, all, Unknown)
+	f(lost, 0, []int32{1, 2}, Unknown)
+	f(lost, 3, all, RefusingWrites)
+	f(lost, 1, all, Offline)
+	f(client.CodeError(kerr.ClusterAuthorizationFailed.Code, nil), 0, all, Healthy)
+}
+
 func TestReplacedBrokerIsNamed(t *testing.T) {
 	v := laggingView()
 	v.readTopics(laggingTopics)
@@ -232,7 +256,7 @@ func TestIncompleteFollowerConfirmsWrites(t *testing.T) {
 	v.readEdited(func(_ *Report, t *kmsg.MetadataResponseTopic) { t.Partitions[0].OfflineReplicas = []int32{2} })
 	for minISR, want := range map[int]State{2: UnderReplicated, 3: RefusingWrites} {
 		v.Partitions[0].MinISR = minISR
-		if got := v.State(v.Partitions[0]); got != want {
+		if got := v.ListedState(v.Partitions[0]); got != want {
 			t.Errorf("min.insync.replicas=%d: got %q, want %q", minISR, got, want)
 		}
 	}

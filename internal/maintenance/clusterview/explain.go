@@ -28,12 +28,53 @@ const (
 	Healthy         State = ""
 	Copying         State = "Copying to new replicas"
 	UnderReplicated State = "Under-replicated, but writable"
+	Unknown         State = "In an unknown state"
 	RefusingWrites  State = "Refusing writes with acks=all"
 	Offline         State = "Offline"
 )
 
-// State returns the state of a partition.
-func (v *View) State(p safety.Partition) State {
+// State is the verdict of doctor and the console on a partition. A broker that doesn't answer
+// serves nobody, even if the cluster still counts on it. Without a majority of the controllers, an
+// ISR says nothing about the present, so only harm can be known.
+func (x *Diagnosis) State(p safety.Partition) State {
+	p, listed := x.Served(p), len(p.ISR)
+	s := x.ListedState(p)
+	switch {
+	case !x.Outdated() || s == Offline:
+		return s
+	case s == RefusingWrites || len(x.InSync(p)) < listed: // only a controller can shrink the ISR
+		return RefusingWrites
+	}
+	return Unknown
+}
+
+// Outdated reports whether no majority of the controllers vouches for what the brokers say.
+func (x *Diagnosis) Outdated() bool {
+	return LacksMajority(x.View, x.NoQuorum)
+}
+
+// LacksMajority takes the outcome of ReadQuorum. A refusal says nothing about the majority.
+func LacksMajority(v *View, noQuorum error) bool {
+	if noQuorum != nil {
+		return !client.Denied(noQuorum) && noQuorum != ErrZooKeeperMode
+	}
+	return v.Quorum != nil && !v.HasMajority()
+}
+
+// Served returns a partition without the brokers that don't answer in its ISR and as its leader.
+func (v *View) Served(p safety.Partition) safety.Partition {
+	silent := func(id kafka.BrokerID) bool { r := v.Reports[id]; return r != nil && r.Err != nil }
+	if slices.ContainsFunc(p.ISR, silent) {
+		p.ISR = slices.DeleteFunc(slices.Clone(p.ISR), silent)
+	}
+	if leader, _ := v.Broker(p.Leader); !leader.Live || silent(p.Leader) {
+		p.Leader = kafka.NoBroker
+	}
+	return p
+}
+
+// ListedState returns the state of a partition according to the metadata alone.
+func (v *View) ListedState(p safety.Partition) State {
 	switch n := len(v.InSync(p)); {
 	case len(v.OutOfSync(p)) == 0:
 		return Healthy
@@ -130,7 +171,7 @@ func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list 
 	if len(lines) == 0 && len(lagging) > 0 {
 		lines = append(lines, cmp.Or(x.unreachable(leaders), x.oneLink(id, leaders), "There is no evidence for a cause. Look at the broker's log, and at the load on its disks and network."))
 	}
-	if trend := x.trend(id, lagging); trend != "" {
+	if trend := x.trend(id, lagging, len(throttles) > 0); trend != "" {
 		lines = append(lines, trend)
 	}
 	return append(lines, x.Reports[id].uncleanable(list)...) // it is no cause of a lag
@@ -251,7 +292,7 @@ func (x *Diagnosis) oneLink(id kafka.BrokerID, leaders []kafka.BrokerID) string 
 }
 
 // trend compares the two samples of a follower's and its leaders' log end offsets.
-func (x *Diagnosis) trend(id kafka.BrokerID, lagging []safety.Partition) string {
+func (x *Diagnosis) trend(id kafka.BrokerID, lagging []safety.Partition, throttled bool) string {
 	var lag [2]int64
 	var copied int64
 	for _, p := range lagging {
@@ -269,6 +310,8 @@ func (x *Diagnosis) trend(id kafka.BrokerID, lagging []safety.Partition) string 
 		return ""
 	case lag[1] == 0:
 		return "It has just caught up."
+	case copied <= 0 && throttled:
+		return fmt.Sprintf("%s. A throttled copy pauses between its fetches, so %v is too short to see whether it advances.", behind, x.interval)
 	case copied <= 0:
 		return fmt.Sprintf("%s and has copied nothing in %v.", behind, x.interval)
 	case lag[1] < lag[0]:

@@ -21,7 +21,7 @@ func electionCommand(p kafka.TopicPartition) string {
 // ElectionAdvice names the one command that elects leaders for all offline partitions, after
 // the step that some of them need first.
 func (v *View) ElectionAdvice() string {
-	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.State(p) != Offline })
+	offline := slices.DeleteFunc(slices.Clone(v.Partitions), func(p safety.Partition) bool { return v.ListedState(p) != Offline })
 	return v.replicaAdvice(offline) + v.electionOf(offline)
 }
 

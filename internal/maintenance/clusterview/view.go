@@ -28,8 +28,8 @@ type View struct {
 	Index   map[kafka.TopicPartition]int // into Partitions
 	Reports map[kafka.BrokerID]*Report
 	Quorum  *client.QuorumState
-	Ongoing map[kafka.TopicPartition]client.Reassignment
-	Configs map[string]map[string]string // by topic; some keys, in maps that topics share
+	Ongoing map[kafka.TopicPartition]client.Reassignment // nil if the moves are unknown
+	Configs map[string]map[string]string                 // by topic; some keys, in maps that topics share
 	// Tiers has the tiered partitions whose leaders have answered. Only Diagnose sets it.
 	Tiers map[kafka.TopicPartition]*Tier
 	// Safeguards is the word of the broker that asks for the most racks.

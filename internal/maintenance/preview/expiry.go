@@ -64,7 +64,7 @@ type Logs struct {
 	Notes        []string // about brokers that didn't answer
 }
 
-// Group has the committed offsets of a group.
+// Group has the positions of a group. An unknown one is negative, and counts as the log's start.
 type Group struct {
 	ID      string
 	Commits map[kafka.TopicPartition]int64

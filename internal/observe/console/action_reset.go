@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
 // resetRow is the plan for one partition. The page sends these rows back, so that a reset does
@@ -19,49 +21,64 @@ import (
 type resetRow struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	From      int64  `json:"from"`
+	From      int64  `json:"from"` // -1 if the group has no position there
 	To        int64  `json:"to"`
 	// Skipped counts the offsets between them that the log still has. It is negative for those that
 	// are read again.
 	Skipped int64 `json:"skipped"`
+	// MaySkip takes its place if From is unknown. It counts the offsets before To.
+	MaySkip int64 `json:"maySkip,omitempty"`
 }
 
 func (r resetRow) key() kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}
 }
 
-// stoppedGroup returns a group without members, and its offsets.
-func stoppedGroup(l *layout, id string) (*groupRow, map[kafka.TopicPartition]int64, error) {
-	groups, notes := groupsWithPositions(l, func(name string) bool { return name == id })
-	if len(groups) == 0 {
-		return nil, nil, errors.New(cmp.Or(strings.Join(notes, " "), "there is no such group, or your ACLs hide it"))
+// stoppedGroup returns a group without members, and its positions in all partitions of its topics.
+// Those that are unknown are kafka.NoOffset.
+func stoppedGroup(l *layout, id string) (*clusterview.Group, map[kafka.TopicPartition]int64, error) {
+	groups, err := l.ReadGroups(lag.Query{Groups: []string{id}, WithPartitions: true})
+	if err != nil {
+		return nil, nil, err
+	} else if len(groups.All) == 0 {
+		return nil, nil, errors.New(cmp.Or(strings.Join(groups.Missing, " "), "there is no such group, or your ACLs hide it"))
 	}
-	g, offsets := groups[0], map[kafka.TopicPartition]int64{}
+	g, offsets, topics := groups.All[0], map[kafka.TopicPartition]int64{}, []string{}
 	if g.State != "Empty" {
 		return nil, nil, refuse(http.StatusConflict, "the group has members; stop its consumers first")
 	}
-	if g.PositionsError != "" {
-		return nil, nil, fmt.Errorf("some offsets of the group could not be read: %s", g.PositionsError)
+	if g.Err != nil {
+		return nil, nil, fmt.Errorf("some offsets of the group could not be read: %s", whyUnknown(g.Err))
 	}
-	for _, p := range g.Positions {
-		offsets[p.key()] = p.Offset
+	for _, key := range client.SortedPartitions(g.Positions) {
+		offsets[key], topics = g.Positions[key].Offset, append(topics, key.Topic)
+	}
+	own, err := l.layout(slices.Compact(topics))
+	if err != nil {
+		return nil, nil, err
+	}
+	for key := range own.leaders {
+		if _, placed := offsets[key]; !placed {
+			offsets[key] = kafka.NoOffset
+		}
 	}
 	return g, offsets, nil
 }
 
-// planReset covers the partitions for which the group has an offset. An empty topic and a negative
-// partition mean all.
+// planReset covers the topics that the group reads. An empty topic and a negative partition mean
+// all. A shift leaves out the partitions without a position.
 func planReset(k *connection, s *step) (any, error) {
 	l, err := k.layout(nil)
 	if err != nil {
 		return nil, err
 	}
-	_, offsets, err := stoppedGroup(l, s.Group)
+	g, offsets, err := stoppedGroup(l, s.Group)
 	if err != nil {
 		return nil, err
 	}
 	keys := slices.DeleteFunc(client.SortedPartitions(offsets), func(p kafka.TopicPartition) bool {
-		return (s.Topic != "" && p.Topic != s.Topic) || (s.Partition >= 0 && p.Partition != s.Partition)
+		chosen := (s.Topic == "" || p.Topic == s.Topic) && (s.Partition < 0 || p.Partition == s.Partition)
+		return !chosen || (s.To == "shift" && offsets[p] < 0)
 	})
 	if len(keys) == 0 {
 		return nil, errors.New("the group has no offset in these partitions")
@@ -93,7 +110,20 @@ func planReset(k *connection, s *step) (any, error) {
 			return nil, fmt.Errorf("no leader has told the offsets of %s; try again, or choose other partitions", key)
 		}
 		inLog := func(offset int64) int64 { return min(max(offset, starts[key]), ends[key]) }
-		rows = append(rows, resetRow{key.Topic, key.Partition, offsets[key], inLog(target), inLog(target) - inLog(offsets[key])})
+		row := resetRow{Topic: key.Topic, Partition: key.Partition, From: offsets[key], To: inLog(target)}
+		switch at := g.Positions[key]; {
+		case row.From < 0:
+			row.MaySkip = row.To - starts[key]
+		case g.Type == "share" && at.Unread != nil: // it may have finished later records too
+			end := ends[key]
+			if at.Verdict != nil {
+				end = at.Verdict.HighWatermark
+			}
+			row.Skipped = row.To - inLog(end-*at.Unread)
+		default:
+			row.Skipped = row.To - inLog(row.From)
+		}
+		rows = append(rows, row)
 	}
 	return rows, nil
 }
@@ -122,7 +152,7 @@ func resetOffsets(k *connection, s *step) (string, error) {
 	return fmt.Sprintf("Reset the offsets of %s.", g.ID), changeError(err)
 }
 
-func resetShareOffsets(l *layout, g *groupRow, targets map[kafka.TopicPartition]int64) error {
+func resetShareOffsets(l *layout, g *clusterview.Group, targets map[kafka.TopicPartition]int64) error {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: g.ID}
 	client.ByTopic(client.SortedPartitions(targets), func(topic string, partitions []int32) {
 		t := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: topic}

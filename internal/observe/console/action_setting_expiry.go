@@ -20,15 +20,7 @@ func planExpiry(l *layout, before, after preview.Settings) *preview.Expiry {
 	if cut.ByAge {
 		logs.AtTime = l.offsets(keys, cut.Time)
 	}
-	groups, notes := groupsWithPositions(l, func(string) bool { return true })
-	logs.Notes = notes
-	for _, g := range groups {
-		commits := map[kafka.TopicPartition]int64{}
-		for _, p := range g.Positions {
-			commits[p.key()] = p.Offset
-		}
-		logs.Groups = append(logs.Groups, preview.Group{ID: g.ID, Commits: commits, Partial: g.PositionsError != ""})
-	}
+	logs.Groups, logs.Notes = l.GroupsForPreview()
 	return preview.Expire(cut, keys, logs, clusterview.FirstFew)
 }
 

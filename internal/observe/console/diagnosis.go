@@ -1,13 +1,14 @@
 package console
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
@@ -20,16 +21,18 @@ const (
 	healthy state = iota
 	copying
 	underReplicated
+	unknown
 	refusingWrites
 	offline
 )
 
-var states = []clusterview.State{clusterview.Healthy, clusterview.Copying, clusterview.UnderReplicated, clusterview.RefusingWrites, clusterview.Offline}
+var states = []clusterview.State{clusterview.Healthy, clusterview.Copying, clusterview.UnderReplicated, clusterview.Unknown, clusterview.RefusingWrites, clusterview.Offline}
 
 // advice says what a state means for clients, and what to do.
 var advice = map[state]string{
 	copying:         "The move ends by itself when the new replicas have caught up. Their brokers must be running.",
 	underReplicated: "Clients are not affected yet, but there are fewer copies. Repair or start the brokers named here.",
+	unknown:         "The brokers can only repeat what they have last heard from a controller. Writes with acks=all wait if a replica is cut off. Bring the majority back first.",
 	refusingWrites: "Too few replicas are in sync, so producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. " +
 		"Repair or start the brokers named here. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
 	offline: "First start the brokers named here. A broker with a failed directory needs a working disk, and then highwater revive-dir or a restart. " + clusterview.OfflineAdvice,
@@ -45,11 +48,12 @@ type problem struct {
 	Advice     string   `json:"advice"`
 }
 
-// diagnosis is doctor's examination, as clients feel it: a broker that doesn't answer is not live,
-// even if the cluster still counts on it.
+// diagnosis is doctor's examination. Its partitions are as clients feel them: see View.Served.
 type diagnosis struct {
 	*clusterview.View
 	findings []clusterview.Finding
+	states   []state // of Partitions
+	outdated bool    // see clusterview.Diagnosis.Outdated
 	noQuorum error
 	recovery []string // what a recovered quorum waits for
 	// successors counts the partitions whose leader is silent while another replica is in sync.
@@ -59,39 +63,29 @@ type diagnosis struct {
 // diagnose takes over the view of x, and changes it.
 func diagnose(k *connection, x *clusterview.Diagnosis) *diagnosis {
 	v := x.View
-	d := &diagnosis{View: v, findings: x.Findings(clusterview.FirstFew)}
-	if !client.Denied(x.NoQuorum) && x.NoQuorum != clusterview.ErrZooKeeperMode {
-		d.noQuorum = x.NoQuorum
+	d := &diagnosis{View: v, findings: x.Findings(clusterview.FirstFew), outdated: x.Outdated()}
+	if d.outdated {
+		d.noQuorum = cmp.Or(x.NoQuorum, errors.New("find a controller that a majority follows"))
 	}
 	if slices.ContainsFunc(x.Partitions, func(p safety.Partition) bool { return p.Leader == kafka.NoBroker }) {
 		d.recovery = k.Recovery()
 	}
+	for i, p := range v.Partitions {
+		d.states = append(d.states, state(slices.Index(states, x.State(p))))
+		served := v.Served(p)
+		if served.Leader == kafka.NoBroker && slices.ContainsFunc(v.InSync(p), func(id kafka.BrokerID) bool { return slices.Contains(served.ISR, id) }) {
+			d.successors++
+		}
+		v.Partitions[i] = served
+	}
 	for i, b := range v.Brokers {
 		v.Brokers[i].Live = b.Live && v.Reports[b.ID].Err == nil
-	}
-	for i, p := range v.Partitions {
-		if b, _ := v.Broker(p.Leader); !b.Live {
-			v.Partitions[i].Leader = kafka.NoBroker
-			if len(v.InSync(p)) > 0 {
-				d.successors++
-			}
-		}
 	}
 	return d
 }
 
 func (d *diagnosis) state(p safety.Partition) state {
-	s := state(slices.Index(states, d.State(p)))
-	if d.frozen(p) {
-		return max(s, refusingWrites)
-	}
-	return s
-}
-
-// frozen reports whether writes wait for a replica that only a controller could take out of the
-// ISR.
-func (d *diagnosis) frozen(p safety.Partition) bool {
-	return d.noQuorum != nil && len(d.InSync(p)) < len(p.ISR)
+	return d.states[d.Index[clusterview.KeyOf(p.ID)]]
 }
 
 // layout returns the brokers that have answered, and all leaders.
@@ -123,7 +117,7 @@ func (d *diagnosis) problems() []problem {
 	all := []problem{}
 	if d.noQuorum != nil {
 		all = append(all, problem{Harms: true, Title: "No active controller answers", Causes: []string{fmt.Sprintf("The console could not %v.", d.noQuorum)},
-			Advice: "Without a majority of the controllers, no leader is elected and no ISR changes. Start the controllers that are down. " +
+			Advice: "Without a majority of the controllers, no leader is elected and no ISR changes. Start the controllers that are down, and check the network between them. " +
 				"If most of them are lost for good, see highwater quorum-recover --help."})
 	}
 	explained := map[kafka.BrokerID]bool{}
@@ -147,7 +141,7 @@ func (d *diagnosis) problems() []problem {
 				topic, causes = p.ID.Topic, append(causes, d.shortage(p))
 			}
 			for _, id := range d.OutOfSync(p) {
-				blamed[id] = true
+				blamed[id] = s != unknown // that is no broker's fault
 			}
 		}
 		for _, f := range d.findings {
@@ -189,6 +183,8 @@ func (d *diagnosis) problems() []problem {
 // nothing else may help.
 func (d *diagnosis) advice(s state, n int) string {
 	switch {
+	case s == refusingWrites && d.outdated:
+		return "Producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. Start the brokers named here, and the controllers."
 	case s != offline:
 	case len(d.recovery) > 0:
 		return strings.Join(d.recovery, " ")

@@ -9,7 +9,7 @@ import (
 
 // headline says in a sentence whether clients can work.
 type headline struct {
-	Tone string `json:"tone"` // good, warn or bad
+	Tone string `json:"tone"` // good, info, warn or bad
 	Text string `json:"text"`
 }
 
@@ -34,6 +34,8 @@ func headlineOf(page *clusterPage, role pair.Role, s *standby.Status) headline {
 		return headline{"warn", "This is the primary of a pair. The console can't see whether it serves clients."}
 	case troubled:
 		return headline{"warn", "Clients can work, but something needs attention."}
+	case role == pair.Primary:
+		return headline{"info", "This primary serves its clients. Only the standby knows how far it is behind."}
 	case len(page.Problems) > 0:
 		return headline{"good", "All is well, and partitions are moving."}
 	case page.Note != "":

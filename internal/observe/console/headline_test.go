@@ -24,6 +24,7 @@ func TestHeadline(t *testing.T) {
 	f(pair.None, nil, "bad", "Clients are affected", problem{Harms: true})
 	f(pair.Primary, peer(pair.Unknown), "warn", "Clients can work", problem{})
 	f(pair.Primary, &standby.Status{AwaitsPeer: true}, "bad", "serves no clients")
+	f(pair.Primary, peer(pair.Standby), "info", "Only the standby knows")
 	f(pair.Primary, nil, "warn", "can't see")
 	f(pair.Standby, peer(pair.Primary), "good", "keeps up")
 	f(pair.Standby, peer(pair.None), "good", "keeps up") // the source is Kafka

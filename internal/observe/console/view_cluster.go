@@ -17,6 +17,8 @@ import (
 type clusterPage struct {
 	Headline headline  `json:"headline"`
 	Problems []problem `json:"problems"`
+	// Outdated means that all but the brokers' own answers is only the last that they have heard.
+	Outdated bool `json:"outdated"`
 	// Note says what is missing from the picture.
 	Note       string         `json:"note"`
 	Pair       string         `json:"pair"` // the role and the lag in a pair of clusters
@@ -24,7 +26,7 @@ type clusterPage struct {
 	Brokers    []brokerRow    `json:"brokers"`
 	Quorum     *quorumPage    `json:"quorum"`
 	Topics     []topicRow     `json:"topics"`
-	Moves      []moveRow      `json:"moves"`
+	Moves      []moveRow      `json:"moves"`      // nil if unknown
 	Partitions []partitionRow `json:"partitions"` // of one topic, or of all on request
 	Topic      *topicPage     `json:"topic"`
 	// KeepsDeleted is highwater.deleted.topics.retention.ms, or 0.
@@ -40,10 +42,10 @@ type brokerRow struct {
 	ID       kafka.BrokerID `json:"id"`
 	Rack     string         `json:"rack"`
 	Address  string         `json:"address"`
-	State    string         `json:"state"` // up, fenced or silent
-	Leaders  int            `json:"leaders"`
+	State    string         `json:"state"`   // up, fenced, silent or unknown
+	Leaders  *int           `json:"leaders"` // nil if unknown, like Lagging
 	Replicas int            `json:"replicas"`
-	Lagging  int            `json:"lagging"`
+	Lagging  *int           `json:"lagging"`
 	Dirs     []dirRow       `json:"dirs"`
 	Findings []string       `json:"findings"`
 }
@@ -92,7 +94,7 @@ type moveRow struct {
 	Adding    []kafka.BrokerID `json:"adding"`
 	Removing  []kafka.BrokerID `json:"removing"`
 	Total     int64            `json:"total"`
-	Left      int64            `json:"left"`
+	Left      *int64           `json:"left"` // nil if unknown, and then so is Total
 	Stuck     string           `json:"stuck"`
 }
 
@@ -150,7 +152,7 @@ func readOverview(k *connection) (*overview, error) {
 		return nil, err
 	}
 	d := diagnose(k, x)
-	page := &clusterPage{Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
+	page := &clusterPage{Outdated: d.outdated, Safeguards: d.Safeguards.On, Problems: d.problems(), Brokers: d.brokers(), Topics: d.protect(d.topics()), KeepsDeleted: d.keepsDeleted(), Moves: d.moves(), Partitions: []partitionRow{}}
 	if x.Pair != nil {
 		page.Pair = strings.TrimSpace(reword(x.Pair.Summary()) + " " + x.Pair.ToolWarning())
 		page.Standby = describePair(x.Pair, d.liveAddress(), cmp.Or(k.target.protocol, protocols[0]) != protocols[0])
@@ -194,6 +196,11 @@ func (d *diagnosis) brokers() []brokerRow {
 			row.State = "silent"
 		} else if !b.Live {
 			row.State = "fenced"
+		} else if d.outdated {
+			row.State = "unknown"
+		}
+		if !d.outdated {
+			row.Leaders, row.Lagging = new(0), new(0)
 		}
 		for _, dir := range r.Dirs {
 			row.Dirs = append(row.Dirs, dirRow{Path: dir.Dir, Failed: dir.ErrorCode != 0, Cordoned: dir.IsCordoned, Logs: r.DirBytes[dir.Dir], Total: dir.TotalBytes, Free: dir.UsableBytes})
@@ -204,15 +211,18 @@ func (d *diagnosis) brokers() []brokerRow {
 		for _, id := range p.Replicas {
 			if row := at[id]; row != nil {
 				row.Replicas++
-				if id == p.Leader {
-					row.Leaders++
+				if id == p.Leader && !d.outdated {
+					*row.Leaders++
 				}
 			}
 		}
 	}
 	for _, f := range d.findings {
 		if row := at[f.Broker]; row != nil {
-			row.Lagging, row.Findings = f.Lagging, f.Lines
+			row.Findings = f.Lines
+			if !d.outdated {
+				row.Lagging = &f.Lagging
+			}
 		}
 	}
 	return rows
@@ -222,12 +232,14 @@ func (d *diagnosis) topics() []topicRow {
 	rows := []topicRow{}
 	for _, p := range d.Partitions { // sorted by topic
 		if len(rows) == 0 || rows[len(rows)-1].Name != p.ID.Topic {
-			rows = append(rows, topicRow{Name: p.ID.Topic, Factor: len(p.Target()), MinISR: p.MinISR, Bytes: -1})
+			rows = append(rows, topicRow{Name: p.ID.Topic, Factor: len(p.Target()), MinISR: p.MinISR})
 		}
 		row, s := &rows[len(rows)-1], d.state(p)
 		row.Partitions, row.State = row.Partitions+1, max(row.State, s)
-		if size := d.size(p); size >= 0 {
-			row.Bytes = max(row.Bytes, 0) + size
+		if size := d.size(p); size >= 0 && row.Bytes >= 0 {
+			row.Bytes += size
+		} else {
+			row.Bytes = -1 // a part would look like less
 		}
 		if s != healthy {
 			row.Affected++
@@ -237,13 +249,16 @@ func (d *diagnosis) topics() []topicRow {
 }
 
 func (d *diagnosis) moves() []moveRow {
+	if d.Ongoing == nil {
+		return nil
+	}
 	rows, moves := []moveRow{}, []safety.Move{}
 	for _, p := range d.Partitions {
 		move := (safety.Move{Partition: p.ID, Replicas: p.Target()})
 		if p.Moving() {
 			moves = append(moves, move)
 			rows = append(rows, moveRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Target: move.Replicas, Adding: list(p.Adding), Removing: list(p.Removing),
-				Total: p.Size * int64(len(clusterview.CopyTargets(p, move))), Left: d.BytesLeft(move)})
+				Total: p.Size * int64(len(clusterview.CopyTargets(p, move))), Left: d.bytesLeft(p, move)})
 		}
 	}
 	if len(moves) == 0 {
@@ -259,6 +274,25 @@ func (d *diagnosis) moves() []moveRow {
 		rows[i].Stuck = stuck[move.Partition.String()]
 	}
 	return rows
+}
+
+// bytesLeft returns nil unless the leader and all that copy from it have answered.
+func (d *diagnosis) bytesLeft(p safety.Partition, move safety.Move) *int64 {
+	for _, id := range append(clusterview.CopyTargets(p, move), p.Leader) {
+		if r := d.Reports[id]; r == nil || !r.Answered {
+			return nil
+		}
+	}
+	return new(d.BytesLeft(move))
+}
+
+// majorityView tells the pages of the other views whether their data is outdated.
+func majorityView(url.Values) (view, error) {
+	return func(k *connection) (any, time.Duration, error) {
+		var v clusterview.View
+		err := k.ReadQuorum(&v, false)
+		return map[string]bool{"outdated": clusterview.LacksMajority(&v, err), "denied": client.Denied(err)}, pauseFor(0), nil
+	}, nil
 }
 
 func describeQuorum(v *clusterview.View) *quorumPage {

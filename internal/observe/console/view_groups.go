@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -9,13 +10,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
 type groupsPage struct {
@@ -35,7 +36,7 @@ type groupRow struct {
 	State       string        `json:"state"`
 	Coordinator int32         `json:"coordinator"`
 	Topics      []string      `json:"topics"`
-	Lag         *int64        `json:"lag"`
+	Lag         *int64        `json:"lag"`       // nil if unknown; a lower bound if the verdict is partial
 	Positions   []positionRow `json:"positions"` // only if one group was asked for
 	Verdict     *lag.Group    `json:"verdict,omitempty"`
 
@@ -43,18 +44,15 @@ type groupRow struct {
 	PositionsError string `json:"positionsError,omitempty"`
 }
 
+// positionRow has nil for what is unknown.
 type positionRow struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"`
+	Offset    *int64 `json:"offset"`
 	End       *int64 `json:"end"`
 	Lag       *int64 `json:"lag"`
 
 	Verdict *lag.Partition `json:"verdict,omitempty"`
-}
-
-func (p positionRow) key() kafka.TopicPartition {
-	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 }
 
 type memberRow struct {
@@ -76,36 +74,29 @@ func groupsView(query url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		page := &groupsPage{Members: []memberRow{}, Notes: []string{}}
 		one := query.Has("id")
-		judged, gaps := readVerdicts(k, lag.Query{Groups: query["id"], WithPartitions: one})
-		verdicts := byName(judged)
-		page.Groups, page.Missing = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
-			groups, err := listGroups(k, id, link, func(name string) bool { return !one || name == query.Get("id") })
-			if err != nil {
-				return groups, err
-			}
-			hasSum := func(g *groupRow) bool { return !one && verdicts[g.ID] != nil && !verdicts[g.ID].Partial }
-			readPositions(k, link, slices.DeleteFunc(slices.Clone(groups), hasSum))
-			return groups, nil
-		})
-		page.addGaps(gaps, one)
-		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
-		positions := addLag(l, page.Groups)
-		addVerdicts(page.Groups, judged)
-		if !one {
-			for _, g := range page.Groups {
+		groups, err := k.ReadGroups(lag.Query{Groups: query["id"], WithPartitions: one})
+		if err != nil {
+			return nil, 0, err
+		}
+		page := &groupsPage{Groups: groupRows(l, groups.All), Missing: list(groups.Missing), Members: []memberRow{}, Notes: []string{}}
+		page.addGaps(groups.Unjudged, one)
+		positions := 0
+		for _, g := range page.Groups {
+			positions += len(g.Positions)
+			if !one {
 				g.Positions = []positionRow{}
 			}
-		} else {
+		}
+		if one {
 			page.At = time.Now().UnixMilli()
-			if len(page.Groups) > 0 {
-				if page.Members, err = members(l, page.Groups[0]); err != nil {
-					page.MembersError = whyUnknown(err)
-				}
+		}
+		if one && len(groups.All) > 0 {
+			if page.Members, err = members(l, groups.All[0]); err != nil {
+				page.MembersError = whyUnknown(err)
 			}
 		}
-		return page, pauseFor(len(l.leaders)/4 + len(verdicts) + positions), nil
+		return page, pauseFor(len(l.leaders)/4 + len(page.Groups) + positions), nil
 	}, nil
 }
 
@@ -134,125 +125,64 @@ func whyUnknown(err error) string {
 	return strings.TrimSuffix(err.Error(), ".")
 }
 
-// groupsWithPositions asks all coordinators. The notes name those that didn't answer.
-func groupsWithPositions(l *layout, wanted func(name string) bool) (_ []*groupRow, notes []string) {
-	return askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
-		groups, err := listGroups(l.connection, id, link, wanted)
-		readPositions(l.connection, link, groups)
-		return groups, err
-	})
-}
-
-func listGroups(k *connection, id int32, link *kgo.Broker, wanted func(string) bool) (groups []*groupRow, _ error) {
-	resp, err := ask[*kmsg.ListGroupsResponse](k, link, kmsg.NewPtrListGroupsRequest())
-	if err != nil {
-		return nil, err
-	}
-	for _, g := range resp.Groups {
-		if wanted(g.Group) {
-			groups = append(groups, &groupRow{ID: g.Group, Type: strings.ToLower(cmp.Or(g.GroupType, "classic")), Protocol: g.ProtocolType, State: g.GroupState,
-				Coordinator: id, Positions: []positionRow{}})
-		}
-	}
-	return groups, codeError(resp.ErrorCode, nil)
-}
-
-// readPositions asks a coordinator for the committed offsets of its groups.
-func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) {
-	if err := askPositions(k, link, groups); err != nil {
-		for _, g := range groups {
-			g.PositionsError = whyUnknown(err)
-		}
-	}
-}
-
-func askPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
-	var consumers []string
-	shares, byID := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
-	for _, g := range groups {
-		byID[g.ID] = g
-		if g.Type == "share" {
-			shares.Groups = append(shares.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.ID})
-		} else {
-			consumers = append(consumers, g.ID)
-		}
-	}
-	add := func(id string, code int16, p positionRow) {
-		if g := byID[id]; g != nil && code != 0 {
-			g.PositionsError = whyUnknown(codeError(code, nil))
-		} else if g != nil && p.Offset >= 0 {
-			g.Positions = append(g.Positions, p)
-		}
-	}
-	if len(consumers) > 0 {
-		resp, err := ask[*kmsg.OffsetFetchResponse](k, link, client.AtMost{Request: client.LookUpCommits(consumers...), Version: 9}) // the last one with names
-		if err != nil {
-			return err
-		}
-		for _, g := range resp.Groups {
-			add(g.Group, g.ErrorCode, positionRow{Offset: -1})
-			for _, t := range g.Topics {
-				for _, p := range t.Partitions {
-					add(g.Group, p.ErrorCode, positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset})
-				}
-			}
-		}
-	}
-	if len(shares.Groups) == 0 {
-		return nil
-	}
-	resp, err := ask[*kmsg.DescribeShareGroupOffsetsResponse](k, link, shares)
-	if err != nil {
-		return err
-	}
-	for _, g := range resp.Groups {
-		add(g.GroupID, g.ErrorCode, positionRow{Offset: -1})
-		for _, t := range g.Topics {
-			for _, p := range t.Partitions {
-				row := positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset}
-				if p.Lag >= 0 { // it leaves out the records that were acknowledged out of order
-					row.Lag = &p.Lag
-				}
-				add(g.GroupID, p.ErrorCode, row)
-			}
-		}
-	}
-	return nil
-}
-
-// addLag compares the groups' positions with the high watermarks, and returns their number.
-func addLag(l *layout, groups []*groupRow) (positions int) {
+// groupRows asks the leaders only about the groups that have no verdict.
+func groupRows(l *layout, groups []*clusterview.Group) []*groupRow {
 	wanted := map[kafka.TopicPartition]bool{}
 	for _, g := range groups {
-		for _, p := range g.Positions {
-			wanted[p.key()] = true
-		}
-		positions += len(g.Positions)
-	}
-	ends := l.offsets(slices.Collect(maps.Keys(wanted)), latest)
-	for _, g := range groups {
-		slices.SortFunc(g.Positions, func(a, b positionRow) int {
-			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-		})
-		sum, complete := int64(0), len(g.Positions) > 0 && g.PositionsError == ""
-		for i := range g.Positions {
-			p := &g.Positions[i]
-			p.End = known(ends, p.key())
-			if p.End != nil && p.Lag == nil {
-				p.Lag = new(max(*p.End-p.Offset, 0))
+		for key, at := range g.Positions {
+			if at.Verdict == nil {
+				wanted[key] = true
 			}
-			g.Topics, sum, complete = append(g.Topics, p.Topic), sum+*cmp.Or(p.Lag, new(int64)), complete && p.Lag != nil
-		}
-		g.Topics = list(slices.Compact(g.Topics))
-		if complete { // a part would look like less lag
-			g.Lag = &sum
 		}
 	}
-	return positions
+	ends, rows := l.offsets(slices.Collect(maps.Keys(wanted)), latest), []*groupRow{}
+	for _, g := range groups {
+		rows = append(rows, groupRowOf(g, ends))
+	}
+	return rows
+}
+
+func groupRowOf(g *clusterview.Group, ends map[kafka.TopicPartition]int64) *groupRow {
+	row := &groupRow{ID: g.ID, Type: g.Type, Protocol: g.Protocol, State: g.State, Coordinator: g.Coordinator, Topics: []string{}, Positions: []positionRow{}}
+	if g.Err != nil {
+		row.PositionsError = whyUnknown(g.Err)
+	}
+	sum, complete := int64(0), len(g.Positions) > 0 && g.Err == nil
+	for _, key := range client.SortedPartitions(g.Positions) {
+		at := g.Positions[key]
+		p := positionRow{Topic: key.Topic, Partition: key.Partition, Offset: unlessNegative(at.Offset), End: known(ends, key), Lag: at.Unread, Verdict: at.Verdict}
+		if at.Verdict != nil {
+			p.End = unlessNegative(at.Verdict.HighWatermark)
+		} else if p.End != nil && p.Lag == nil {
+			p.Lag = new(max(*p.End-at.Offset, 0))
+		}
+		row.Topics, row.Positions = append(row.Topics, key.Topic), append(row.Positions, p)
+		sum, complete = sum+*cmp.Or(p.Lag, new(int64)), complete && p.Lag != nil
+	}
+	row.Topics = slices.Compact(row.Topics)
+	if v := g.Verdict; v != nil {
+		sum, complete, row.Topics = v.Records, v.Records > 0 || !v.Partial, []string{}
+		for _, t := range v.Topics {
+			row.Topics = append(row.Topics, t.Name)
+		}
+		row.Verdict = new(*v)
+		row.Verdict.Topics = nil // the rows have them
+	}
+	if complete { // a part would look like less lag
+		row.Lag = &sum
+	}
+	return row
+}
+
+func unlessNegative(n int64) *int64 {
+	if n < 0 {
+		return nil
+	}
+	return &n
 }
 
 // members describes the members of a group of any type.
-func members(l *layout, g *groupRow) (rows []memberRow, err error) {
+func members(l *layout, g *clusterview.Group) (rows []memberRow, err error) {
 	rows = []memberRow{}
 	add := func(id, clientID, host string, assigned []string) {
 		rows = append(rows, memberRow{id, clientID, strings.TrimPrefix(host, "/"), list(assigned)})
@@ -264,6 +194,9 @@ func members(l *layout, g *groupRow) (rows []memberRow, err error) {
 		return to
 	}
 	k, link := l.connection, l.links[g.Coordinator]
+	if link == nil {
+		return rows, errors.New("its coordinator has only just joined the cluster")
+	}
 	switch {
 	case g.Type == "share":
 		resp, err := ask[*kmsg.ShareGroupDescribeResponse](k, link, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{g.ID}})

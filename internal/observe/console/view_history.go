@@ -43,7 +43,10 @@ type brokerHistory struct {
 	Began int64        `json:"began,omitempty"`
 	Lines charts.Lines `json:"lines,omitempty"`
 	Error string       `json:"error,omitempty"` // why it has no history
+	// Missing is the number of first points that lack its part then.
+	Missing int `json:"missing,omitempty"`
 
+	fenced bool
 	link   *kgo.Broker
 	report charts.Report
 }
@@ -52,7 +55,7 @@ type brokerHistory struct {
 type joinedLines struct {
 	Name  string       `json:"name"`
 	Lines charts.Lines `json:"lines"`
-	// Complete is the first point of a topic from which no broker that answered lacks its part.
+	// Complete is the first point of a topic from which no broker's part is missing.
 	Complete int `json:"complete"`
 }
 
@@ -78,12 +81,18 @@ func historyView(query url.Values) (view, error) {
 			q.Topics, q.Groups = k.findBusiest(brokers, queryUntil(end, length))
 		}
 		k.askHistories(brokers, q)
-		changes, err := k.ReadTimeline(q.First.Start())
+		since := q.First.Start()
+		if slices.ContainsFunc(brokers, func(b *brokerHistory) bool { return b.fenced }) {
+			since = time.Time{} // it may have left earlier
+		}
+		changes, err := k.ReadTimeline(since)
 		pause := max(time.Until((end + 1).Start().Add(sampleDelay)), pauseFor(len(changes.Events)*len(changes.Sources)))
 		page := &historyPage{
 			From: q.First.Start().UnixMilli(), Step: int64(q.Width) * charts.Step.Milliseconds(), Until: end.Start().UnixMilli(),
-			Points: q.Points, Pause: pause.Milliseconds() + 1, Brokers: brokers, Events: changes.Events,
+			Points: q.Points, Pause: pause.Milliseconds() + 1, Brokers: brokers,
 		}
+		page.countMissing(changes.Events)
+		page.Events = slices.DeleteFunc(changes.Events, func(e timeline.Event) bool { return e.Time.Before(q.First.Start()) })
 		page.Topics = page.join(q.Topics, func(r charts.Report) map[string]charts.Lines { return r.Topics }, true)
 		page.Groups = page.join(q.Groups, func(r charts.Report) map[string]charts.Lines { return r.Groups }, false)
 		return page, pause, err
@@ -105,7 +114,7 @@ func (k *connection) historySources() (brokers []*brokerHistory, _ error) {
 	for _, n := range c.Brokers {
 		b := &brokerHistory{ID: n.NodeID}
 		if n.IsFenced {
-			b.Error = "it is down or fenced"
+			b.Error, b.fenced = "it is down or fenced", true
 		} else if b.link, err = k.LinkTo(client.JoinAddress(n.Host, n.Port)); err != nil {
 			return nil, err
 		}
@@ -166,6 +175,21 @@ func (k *connection) askHistory(link *kgo.Broker, q charts.Query) (*charts.Repor
 	return r, err
 }
 
+// countMissing takes a broker without a history to have served clients until it was last fenced.
+func (p *historyPage) countMissing(events []timeline.Event) {
+	for _, b := range p.Brokers {
+		if b.Error == "" {
+			continue
+		}
+		b.Missing = p.Points
+		for _, e := range events {
+			if b.fenced && e.Action == timeline.Fence && e.Name == fmt.Sprint(b.ID) {
+				b.Missing = int(min(max(e.Time.UnixMilli()-p.From+p.Step, 0)/p.Step, int64(p.Points)))
+			}
+		}
+	}
+}
+
 // join combines the brokers' lines. The parts of a topic add up. A group has one coordinator at a
 // time, but two may know the same point.
 func (p *historyPage) join(names []string, of func(charts.Report) map[string]charts.Lines, addUp bool) (all []joinedLines) {
@@ -177,12 +201,27 @@ func (p *historyPage) join(names []string, of func(charts.Report) map[string]cha
 					j.add(metric, points, addUp)
 				}
 			}
+			if addUp {
+				j.Complete = max(j.Complete, b.Missing)
+			}
 		}
+		j.forgetIncompleteZeros()
 		if len(j.Lines) > 0 {
 			all = append(all, j)
 		}
 	}
 	return list(all)
+}
+
+// forgetIncompleteZeros keeps the idle brokers from speaking for the one that is missing.
+func (j *joinedLines) forgetIncompleteZeros() {
+	for _, line := range j.Lines {
+		for i, v := range line[:j.Complete] {
+			if v == 0 {
+				line[i] = charts.Unknown
+			}
+		}
+	}
 }
 
 func (j *joinedLines) add(metric charts.Metric, points []float32, addUp bool) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -72,8 +73,8 @@ func mirrorsView(url.Values) (view, error) {
 		page := &mirrorsPage{Flows: []flowRow{}, Notes: m.catchUp(l, keys)}
 		for _, source := range slices.Compact(sources) {
 			flow := flowRow{Source: source, Processes: []string{}, Partitions: []savedRow{}}
-			groups, notes := askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
-				return listGroups(k, id, link, func(name string) bool { return name == source+"-mm2" })
+			groups, notes := askAll(l, func(id int32, link *kgo.Broker) ([]*clusterview.Group, error) {
+				return k.ListGroups(id, link, source+"-mm2")
 			})
 			for _, g := range groups {
 				rows, err := members(l, g)

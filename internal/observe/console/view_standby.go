@@ -19,8 +19,8 @@ type standbyPage struct {
 	Peer     string        `json:"peer"`
 	PeerRole pair.Role     `json:"peerRole"`
 	Lag      int64         `json:"lag"`
-	Behind   int64         `json:"behind"`
-	Loss     string        `json:"loss"` // only of a standby
+	Behind   *int64        `json:"behind"` // records, at least; nil if unknown
+	Loss     string        `json:"loss"`   // only of a standby
 	Notes    []string      `json:"notes"`
 	Commands []pairCommand `json:"commands"`
 }
@@ -34,7 +34,10 @@ type pairCommand struct {
 
 // describePair takes the address of a broker of this cluster for the commands.
 func describePair(s *standby.Status, address string, secured bool) *standbyPage {
-	page := &standbyPage{Role: s.Role, Term: s.Term, Peer: s.PeerClusterID, PeerRole: s.PeerRole, Lag: s.LagMs, Behind: s.LagOffsets, Notes: list(s.Notes), Commands: []pairCommand{}}
+	page := &standbyPage{Role: s.Role, Term: s.Term, Peer: s.PeerClusterID, PeerRole: s.PeerRole, Lag: s.LagMs, Notes: list(s.Notes), Commands: []pairCommand{}}
+	if s.Role == pair.Standby && (s.LagOffsets > 0 || (s.Unheard == 0 && s.PeerRole != pair.Unknown)) {
+		page.Behind = &s.LagOffsets
+	}
 	offer := func(verb, when string) {
 		line := fmt.Sprintf("highwater standby %s --bootstrap-server %s", verb, address)
 		if secured {
@@ -51,6 +54,9 @@ func describePair(s *standby.Status, address string, secured bool) *standbyPage 
 		offer(standby.Promote, "If the primary is lost, make this cluster the primary")
 	case s.AwaitsPeer:
 		offer(standby.Promote, "If the peer is gone, and was not promoted, serve clients without it")
+	case s.StandbyAddress != "":
+		address = s.StandbyAddress
+		offer("status", "Ask the standby, or open this page in its console")
 	case s.Role == pair.Fenced && s.PeerRole != pair.None:
 		offer(standby.Rejoin, "Make this cluster the standby of the promoted one")
 	}

@@ -117,7 +117,7 @@ func matchingACLs(k *connection, name string) [][]string {
 func (d *diagnosis) why(key kafka.TopicPartition) []string {
 	p, _ := d.Partition(key)
 	lines, s := []string{}, d.state(p)
-	if s == healthy {
+	if s == healthy || s == unknown {
 		return lines
 	} else if s == refusingWrites {
 		lines = append(lines, d.shortage(p))

@@ -3,12 +3,15 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 type transactionsPage struct {
@@ -35,9 +38,23 @@ func transactionsView(url.Values) (view, error) {
 		}
 		page := &transactionsPage{}
 		page.Transactions, page.Missing = askAll(l, func(id int32, link *kgo.Broker) ([]transactionRow, error) { return transactionsOf(k, id, link) })
+		if k.lacksTransactionCoordinator() {
+			page.Missing = append(page.Missing, "A coordinator of transactions is offline.")
+		}
 		slices.SortFunc(page.Transactions, func(a, b transactionRow) int { return cmp.Or(cmp.Compare(b.Open, a.Open), cmp.Compare(a.ID, b.ID)) })
 		return page, pauseFor(len(page.Transactions)), nil
 	}, nil
+}
+
+// lacksTransactionCoordinator asks about the topic only if a broker is fenced. It may not exist,
+// which a healthy cluster would count as an error of the console.
+func (k *connection) lacksTransactionCoordinator() bool {
+	c, err := k.Admin.DescribeCluster(true)
+	if err != nil || !slices.ContainsFunc(c.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.IsFenced }) {
+		return false
+	}
+	l, err := k.layout([]string{kafka.TransactionStateTopic})
+	return err == nil && slices.Contains(slices.Collect(maps.Values(l.leaders)), int32(kafka.NoBroker))
 }
 
 func transactionsOf(k *connection, id int32, link *kgo.Broker) (rows []transactionRow, _ error) {

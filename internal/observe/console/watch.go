@@ -32,7 +32,7 @@ var views = map[string]func(url.Values) (view, error){
 	"history": historyView, "changes": changesView,
 	"cluster": clusterView, "messages": messagesView, "groups": groupsView, "deleted": deletedView,
 	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
-	"promotion": promotionView, "clients": clientsView, "lagging": laggingView,
+	"promotion": promotionView, "clients": clientsView, "lagging": laggingView, "majority": majorityView,
 }
 
 // viewsWithLogin show records, or write them. Other views may read some too, and leave them out for

@@ -168,7 +168,7 @@ func addFetches(calls []call, groups []*lag.Facts) {
 	}
 }
 
-// addShareStarts sets the offsets of share groups, and drops the partitions that have none yet.
+// addShareStarts sets the offsets of share groups. A partition without one counts as uncommitted.
 func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 	type result struct {
 		group *lag.Facts
@@ -185,7 +185,7 @@ func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 		req := &kmsg.ReadShareGroupStateSummaryRequest{GroupID: f.Name}
 		for i := range f.Positions {
 			p := &f.Positions[i]
-			p.LogError = "its share coordinator doesn't answer"
+			p.Offset, p.LogError = kafka.NoOffset, "its share coordinator doesn't answer"
 			if t := image.Topic(p.Topic); t != nil {
 				asked[key{f, t.ID, p.Partition}] = p
 				req.Topics = append(req.Topics, kmsg.ReadShareGroupStateSummaryRequestTopic{
@@ -199,12 +199,20 @@ func (l *Loop) addShareStarts(ctx context.Context, groups []*lag.Facts) {
 		for _, t := range r.Topics {
 			for _, x := range t.Partitions {
 				if p := asked[key{r.group, t.TopicID, x.Partition}]; p != nil && x.ErrorCode == 0 {
-					p.Offset, p.DeliveryCompleteCount, p.LogError = x.StartOffset, int64(max(x.DeliveryCompleteCount, 0)), ""
+					p.Offset, p.LogError = x.StartOffset, ""
+					extension.FirstUnfinished.GetJSON(&x.UnknownTags, &p.Offset)
+					p.DeliveryCompleteCount = max(int64(x.DeliveryCompleteCount)-(p.Offset-x.StartOffset), 0)
 					extension.MovedBack.GetJSON(&x.UnknownTags, &p.MovedBack)
 				}
 			}
 		}
-		r.group.Positions = slices.DeleteFunc(r.group.Positions, func(p lag.Position) bool { return p.Offset < 0 })
+		unstarted := func(p lag.Position) bool { return p.Offset < 0 && p.LogError == "" }
+		for _, p := range r.group.Positions {
+			if unstarted(p) {
+				r.group.Uncommitted = append(r.group.Uncommitted, p)
+			}
+		}
+		r.group.Positions = slices.DeleteFunc(r.group.Positions, unstarted)
 	}
 }
 

@@ -15,6 +15,9 @@ export interface Change {
   count?: number;
   partitions?: { topic: string; partition: number; old?: string; new?: string }[];
   author?: { principal: string; address: string; clientId: string };
+  /** No user has asked for it. Without this and an author, the user is unknown. */
+  byCluster?: boolean;
+  loggedBy?: number;
 }
 
 export interface Timeline {
@@ -107,6 +110,15 @@ export function detailsOf(c: Change): string {
   return [...parts, parts.length > 0 && more > 0 && `${count(more)} more`, c.detail].filter(Boolean).join(" · ");
 }
 
-export function authorOf({ author }: Change): string {
-  return author ? `By ${author.principal} from ${author.address}${author.clientId && `, with the client ${author.clientId}`}` : "";
+const onlyByCluster = ["register", "fence", "unfence", "shut-down", "alter-log-dirs", "elect-controller", "finish-reassignment"];
+
+/** Reports whether a user has made a change, or may have. */
+export const mayHaveUser = (c: Change) => !c.byCluster && (!!c.author || !onlyByCluster.includes(c.action));
+
+export function authorOf(c: Change): string {
+  const { author, loggedBy } = c;
+  if (!mayHaveUser(c)) return "By the cluster itself";
+  if (author) return `By ${author.principal} from ${author.address}${author.clientId && `, with the client ${author.clientId}`}`;
+  const log = loggedBy === undefined ? "the controller that was active then" : `node ${loggedBy}`;
+  return `It is unknown here who did this: see the log of ${log}`;
 }

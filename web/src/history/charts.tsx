@@ -2,7 +2,7 @@
 
 import { firstFew } from "../format";
 import { groupAddress, setParameter, topicAddress, useRoute } from "../router";
-import { Notes } from "../ui";
+import { emptyOrUnknown, Notes } from "../ui";
 import { type Change, concernsTopic } from "./changes";
 import { type History, type Metric, type Named, useHistory } from "./data";
 import { clock, type Line, Plot, type Unit } from "./plot";
@@ -34,10 +34,11 @@ function linesOf(all: Named[], metric: Metric, address?: (name: string) => strin
 }
 
 function byBroker(h: History, metric: Metric): Line[] {
-  const named = h.brokers.map(({ id, lines = {}, began = 0 }) => ({
+  if (!h.brokers.some((b) => b.lines?.[metric])) return [];
+  const named = h.brokers.map(({ id, lines = {}, began = 0, missing = 0 }) => ({
     name: `Broker ${id}`,
-    lines,
-    complete: Math.floor((began - h.from) / h.step),
+    lines: missing > 0 ? { [metric]: Array(h.points).fill(-1) } : lines,
+    complete: Math.max(Math.floor((began - h.from) / h.step), missing),
   }));
   return linesOf(named, metric);
 }
@@ -134,7 +135,7 @@ function Charts({ parameters, charts, marks = () => true, empty }: Props) {
       </header>
       <Notes notes={[error ? `The charts are not up to date. ${error}` : "", ...(h ? missing(h) : [])]} />
       {!h && !error && <p class="card empty">Reading the history …</p>}
-      {drawn.length === 0 && h?.brokers.some((b) => b.began) && <p class="card empty">{empty}</p>}
+      {drawn.length === 0 && h?.brokers.some((b) => b.began) && <p class="card empty">{emptyOrUnknown(missing(h), empty)}</p>}
       {h && drawn.length > 0 && (
         <>
           <div class="halves">

@@ -23,7 +23,7 @@ export interface History {
   until: number;
   points: number;
   pause: number;
-  brokers: { id: number; began?: number; lines?: Lines; error?: string }[];
+  brokers: { id: number; began?: number; lines?: Lines; error?: string; missing?: number }[];
   topics: Named[];
   groups: Named[];
   events: Change[];

@@ -7,6 +7,7 @@ import type { Broker, Cluster, Dir } from "../types";
 import { Badge, Card, Meter, Notes, Page, Prose } from "../ui";
 
 export function BrokerBadge({ broker: b }: { broker: Broker }) {
+  if (b.state === "unknown") return <Badge tone="plain">Unknown</Badge>;
   if (b.state !== "up") return <Badge tone="bad">{b.state === "fenced" ? "Fenced" : "No answer"}</Badge>;
   return b.findings.length > 0 ? <Badge tone="warn">Needs attention</Badge> : <Badge tone="good">In service</Badge>;
 }

@@ -1,9 +1,9 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { useWatch } from "../api";
-import { duration, many, moment } from "../format";
-import { authorOf, type Change, detailsOf, isHarmful, sentenceOf, type Timeline, timeOf } from "../history/changes";
+import { duration, moment } from "../format";
+import { authorOf, type Change, detailsOf, isHarmful, mayHaveUser, sentenceOf, type Timeline, timeOf } from "../history/changes";
 import { setParameter } from "../router";
-import { Card, emptyOrUnknown, matches, Notes, Page, Search, Switch } from "../ui";
+import { Card, counted, emptyOrUnknown, matches, Notes, Page, Search, Switch } from "../ui";
 
 const pageSize = 100;
 
@@ -26,7 +26,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
   const [before = 0, from = 0, to = 0] = ["before", "from", "to"].map((name) => Number(query.get(name)) || 0);
   const isMarked = (c: Change) => timeOf(c) >= from && timeOf(c) <= to;
   const found = t.events
-    .filter((c) => (!before || timeOf(c) <= before) && (!query.has("users") || c.author))
+    .filter((c) => (!before || timeOf(c) <= before) && (!query.has("users") || mayHaveUser(c)))
     .filter((c) => !query.has("q") || matches(query, sentenceOf(c), detailsOf(c), authorOf(c), c.action))
     .reverse();
   const [pages, setPages] = useState(1);
@@ -43,7 +43,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
           Show later ones too
         </button>
       )}
-      <Switch label="Only with a user" name="users" query={query} />
+      <Switch label="Hide the cluster's own" name="users" query={query} />
       <Search label="Filter changes" query={query} />
     </div>
   );
@@ -55,7 +55,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
         The nodes keep this list in memory. The lasting record is their log, under the logger <code>highwater.changes</code>. An entry names
         ten partitions at most, so a filter or your ACLs may hide one that concerns your topic.
       </p>
-      <Card title={many(found.length, "change") + (before ? ` before ${second(before)}` : "")} aside={filters}>
+      <Card title={counted(gaps, found.length, "change") + (before ? ` before ${second(before)}` : "")} aside={filters}>
         {found.length === 0 && (
           <p class="empty">
             {t.events.length > 0 ? "No change matches." : emptyOrUnknown(gaps, "Nothing has changed, or your ACLs hide it.")}
@@ -63,7 +63,7 @@ function Content({ timeline: t, query }: { timeline: Timeline; query: URLSearchP
         )}
         <ol class="changes" ref={list}>
           {shown.map((c, i) => (
-            <li key={found.length - i} class={isHarmful(c) ? "bad" : c.author ? "info" : ""} aria-current={isMarked(c) || undefined}>
+            <li key={found.length - i} class={isHarmful(c) ? "bad" : mayHaveUser(c) ? "info" : ""} aria-current={isMarked(c) || undefined}>
               <div class="muted">
                 <time dateTime={c.time}>{second(timeOf(c))}</time>
                 {before > 0 && <p>{duration(before - timeOf(c))} earlier</p>}

@@ -26,8 +26,11 @@ export function ResetOffsets({ group, topics, onClose }: { group: string; topics
   const { data: rows, error } = useAnswer<Reset[]>(valid ? step : null);
   const skipped = sum(rows?.map((r) => Math.max(r.skipped, 0)) ?? []);
   const again = sum(rows?.map((r) => Math.max(-r.skipped, 0)) ?? []);
+  const unplaced = rows?.filter((r) => r.from < 0) ?? [];
+  const maySkip = sum(unplaced.map((r) => r.maySkip ?? 0));
   const run = () => change({ ...step, offsets: rows });
-  const override = skipped > 0 ? "Go on, although the group skips records" : undefined;
+  const override =
+    skipped > 0 ? "Go on, although the group skips records" : maySkip > 0 ? "Go on, although the group may skip records" : undefined;
   const plan = rows?.map((r) => r.from);
   return (
     <Dialog title="Reset the offsets" action={{ label: "Reset", override, step, plan, disabled: !rows, run }} onClose={onClose}>
@@ -67,23 +70,26 @@ export function ResetOffsets({ group, topics, onClose }: { group: string; topics
           <p class={`notice ${skipped > 0 ? "bad" : "info"}`} role="status">
             The group skips {many(skipped, "offset")}, and reads {count(again)} again.
           </p>
+          {unplaced.length > 0 && (
+            <p class={`notice ${maySkip > 0 ? "bad" : "info"}`}>
+              The group has no position in {many(unplaced.length, "partition")}, and gets one.{" "}
+              {maySkip > 0 && `It may skip up to ${many(maySkip, "offset")} there.`}
+            </p>
+          )}
           <Table<Reset>
             label="Table of new offsets"
             rows={rows}
             empty=""
             columns={[
               textColumn("Partition", (r) => `${r.topic}-${r.partition}`),
-              numberColumn("Now", (r) => r.from, count),
+              numberColumn("Now", (r) => (r.from < 0 ? null : r.from), count),
               numberColumn("New", (r) => r.to, count),
             ]}
           />
           <p class="muted">
             Consumers that assign their own partitions are no members. Stop them too, or they commit their old offsets again.
           </p>
-          <p class="muted">
-            Partitions in which the group has never committed are left out. There, auto.offset.reset decides, and latest skips their
-            records.
-          </p>
+          {to === "shift" && <p class="muted">A shift leaves out the partitions in which the group has no position.</p>}
         </>
       )}
     </Dialog>

@@ -14,6 +14,9 @@ function GroupState({ state }: { state: string }) {
   return <Badge tone={state === "Stable" ? "good" : state === "Empty" || state === "Dead" ? "plain" : "warn"}>{state}</Badge>;
 }
 
+/** A sum that leaves out a partition is a lower bound. */
+const lagOf = (g: Group) => (g.lag === null ? "Unknown" : `${g.verdict?.partial ? "≥ " : ""}${count(g.lag)}`);
+
 const columns: Column<Group>[] = [
   {
     title: "Group",
@@ -26,7 +29,7 @@ const columns: Column<Group>[] = [
     width: 32,
   },
   { title: "Cause", cell: (g) => <CauseBadge verdict={g.verdict} />, order: (g) => g.verdict?.cause ?? "", width: 20 },
-  numberColumn("Lag", (g) => g.lag, count),
+  { title: "Lag", number: true, cell: lagOf, order: (g) => g.lag ?? -1 },
   { title: "Behind", number: true, cell: (g) => behind(g.verdict), order: (g) => g.verdict?.seconds ?? -1 },
   numberColumn("Expires in", (g) => g.verdict?.expiresInSeconds, seconds),
   { title: "State", cell: (g) => <GroupState state={g.state} />, order: (g) => g.state, width: 22 },
@@ -102,7 +105,7 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
     <>
       {g.verdict && <Explanation verdict={g.verdict} />}
       <div class="stats">
-        <Stat label="Lag" value={count(g.lag)} detail={`offsets, trend ${g.verdict?.trend ?? "unknown"}`} />
+        <Stat label="Lag" value={lagOf(g)} detail={`offsets, trend ${g.verdict?.trend ?? "unknown"}`} />
         <Stat label="Behind" value={behind(g.verdict)} detail={<CauseBadge verdict={g.verdict} />} />
         <Stat label="Expires in" value={seconds(g.verdict?.expiresInSeconds)} detail="its oldest unread record" />
         <Stat label="Members" value={page.membersError ? "–" : count(page.members.length)} detail={<GroupState state={g.state} />} />
@@ -127,7 +130,12 @@ function Details({ group: g, page }: { group: Group; page: Groups }) {
             {
               title: "Next offset",
               number: true,
-              cell: (p) => <a href={`${topicAddress(p.topic)}/messages?partition=${p.partition}&offset=${p.offset}`}>{count(p.offset)}</a>,
+              cell: (p) =>
+                p.offset === null ? (
+                  "Unknown"
+                ) : (
+                  <a href={`${topicAddress(p.topic)}/messages?partition=${p.partition}&offset=${p.offset}`}>{count(p.offset)}</a>
+                ),
             },
             { ...numberColumn("High watermark", (p) => p.end, count), width: 18 },
             numberColumn("Lag", (p) => p.lag, count),

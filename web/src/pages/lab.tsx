@@ -24,7 +24,12 @@ export function LabPage() {
     confirm: (fault, node) => setAsked({ fault, node }),
   };
   return (
-    <Page title="Lab" about="Real nodes on this machine. Make them fail, and watch one partition survive." watched={useWatch<Lab>("lab")}>
+    <Page
+      live
+      title="Lab"
+      about="Real nodes on this machine. Make them fail, and watch one partition survive."
+      watched={useWatch<Lab>("lab")}
+    >
       {(lab) => (
         <>
           <Guide lab={lab} controls={controls} />

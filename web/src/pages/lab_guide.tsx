@@ -12,6 +12,13 @@ interface Step {
 
 const steps = 5;
 
+/** Returns the election that has replaced a node since it last worked. That may be noticed before its fault. */
+function replacement({ events }: Lab, node: number) {
+  const own = events.filter((e) => e.node === node);
+  const began = own.slice(own.map((e) => e.kind).lastIndexOf("repair") + 1).find((e) => e.kind === "fault");
+  return own.filter((e) => e.kind === "election" && e.at >= (began?.at ?? 0) - 1000).at(-1);
+}
+
 function nextStep(lab: Lab, { run, confirm }: Controls): Step {
   const { partition: p, load, events } = lab;
   const broken = lab.nodes.filter((n) => n.condition !== "running");
@@ -36,7 +43,7 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
       text: `A producer writes five records a second with acks=all. The leader acknowledges each one when all replicas in sync have it.`,
     };
   }
-  if (first && !load.acksAll) {
+  if (first?.condition === "cut" && !load.acksAll && (p.leader === first.id || replacement(lab, first.id))) {
     return {
       number: 5,
       title: load.lost ? "Acknowledged records are lost" : "Watch the counters",
@@ -44,9 +51,12 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
       text: "Until a leader notices that it is cut off, it acknowledges records that only it has. The next leader writes others at those offsets. When the old one returns, it drops its own.",
     };
   }
+  if (first?.condition === "starting") {
+    return { number: 3, title: `Node ${first.id} is starting`, text: "It reads its log, and then asks the leader for what it has missed." };
+  }
   if (first) {
-    const election = last("election");
-    const elected = election && election.at >= (last("fault")?.at ?? 0) - 1000 && p.leader !== first.id;
+    const election = replacement(lab, first.id);
+    const elected = election && p.leader !== first.id;
     return {
       number: 3,
       title: elected ? "See who leads next, and why" : `Node ${first.id} is missing`,
@@ -82,7 +92,7 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
       number: 5,
       title: "That is why acks=all matters",
       button: ["Switch to acks=all", () => run("acks-all")],
-      text: "The logs are equal again, but records that the producer believed safe are gone. Make the same cut with acks=all, and the producer waits instead.",
+      text: "The logs are equal again, but records that the producer believed safe are gone. Repeat that fault with acks=all, and the producer waits instead.",
     };
   }
   return {

@@ -20,9 +20,12 @@ export function remedy({ condition }: LabNode, { nodes }: Lab): [action: string,
         : undefined;
 }
 
-export function role(n: LabNode, { partition: p }: Lab): string {
+/** Only a controller changes the leader and the ISR, so they may still list a node that has failed. */
+export function role(n: LabNode, { partition: p, controller }: Lab): string {
   if (!p) return "Broker";
-  if (p.leader === n.id) return "Leader";
+  const works = n.condition === "running";
+  if (p.leader === n.id) return works ? "Leader" : "Still listed as the leader";
   if (n.condition === "cut" && n.believes?.leader === n.id) return "Thinks it leads";
-  return p.isr.includes(n.id) ? "Follower, in sync" : "Out of sync";
+  if (!p.isr.includes(n.id)) return "Out of sync";
+  return works && controller > 0 ? "Follower, in sync" : "Still listed in the ISR";
 }

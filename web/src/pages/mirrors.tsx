@@ -2,7 +2,7 @@ import { useWatch } from "../api";
 import { count, moment } from "../format";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Flow, SavedPosition } from "../types";
-import { Badge, Card, emptyOrUnknown, Notes, Page } from "../ui";
+import { Badge, Card, counted, emptyOrUnknown, Notes, Page } from "../ui";
 
 const columns: Column<SavedPosition>[] = [
   textColumn("Topic on the source", (p) => p.topic, 32),
@@ -23,9 +23,10 @@ export function Mirrors() {
         <>
           <Notes notes={notes} />
           {flows.length === 0 && (
-            <Card title="0 flows">
+            <Card title={counted(notes, 0, "flow")}>
               <p class="empty">
-                No mirror that you may see copies into this cluster. <code>highwater mirror-maker</code> runs one.
+                {emptyOrUnknown(notes, "No mirror that you may see copies into this cluster.")} <code>highwater mirror-maker</code> runs
+                one.
               </p>
             </Card>
           )}

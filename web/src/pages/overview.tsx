@@ -18,6 +18,7 @@ export function Overview() {
 function Content({ cluster: c }: { cluster: Cluster }) {
   const { lab } = useSession();
   const up = c.brokers.filter((b) => b.state === "up").length;
+  const answering = c.brokers.filter((b) => b.state === "unknown").length;
   const voters = c.quorum?.members.filter((m) => m.voter) ?? [];
   const live = voters.filter((m) => m.live).length;
   const affected = sum(c.topics.map((t) => t.affected));
@@ -43,16 +44,16 @@ function Content({ cluster: c }: { cluster: Cluster }) {
         <Stat
           href="brokers"
           label="Brokers"
-          value={`${up} of ${c.brokers.length}`}
-          detail="in service"
+          value={c.outdated ? "Unknown" : `${up} of ${c.brokers.length}`}
+          detail={c.outdated ? `${answering} of ${c.brokers.length} answer` : "in service"}
           tone={up < c.brokers.length ? "warn" : undefined}
         />
         <Stat
           href="quorum"
           label="Controllers"
-          value={c.quorum ? `${live} of ${voters.length}` : "–"}
-          tone={live < voters.length ? "warn" : undefined}
-          detail={c.quorum ? `node ${c.quorum.leader} is active` : "unknown"}
+          value={c.quorum ? `${live} of ${voters.length}` : "Unknown"}
+          tone={c.outdated || live < voters.length ? "warn" : undefined}
+          detail={c.quorum ? `node ${c.quorum.leader} is active` : c.outdated ? "none is known to be active" : "hidden from you"}
         />
         <Stat
           href="topics"
@@ -64,7 +65,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
           href={affected ? "partitions?problems=1" : "partitions"}
           label="Partitions"
           value={count(sum(c.topics.map((t) => t.partitions)))}
-          detail={affected ? `${count(affected)} not in sync` : "all in sync"}
+          detail={c.outdated ? "none is known to be in sync" : affected ? `${count(affected)} not in sync` : "all in sync"}
           tone={affected ? "warn" : undefined}
         />
       </div>

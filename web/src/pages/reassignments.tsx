@@ -5,7 +5,8 @@ import { type Column, Table, textColumn } from "../table";
 import type { Cluster, Move } from "../types";
 import { Answer, Card, Meter, Notes, Page } from "../ui";
 
-function Progress({ total, left }: { total: number; left: number }) {
+function Progress({ total, left }: { total: number; left: number | null }) {
+  if (left === null) return <span class="muted">Unknown</span>;
   const share = total > 0 ? 1 - left / total : 0;
   return (
     <span class="metered">
@@ -29,7 +30,7 @@ const columns: Column<Move>[] = [
   textColumn("Joining", (m) => m.adding.join(", ") || "–"),
   textColumn("Leaving", (m) => m.removing.join(", ") || "–"),
   textColumn("In the end", (m) => m.target.join(", ")),
-  { title: "Copied", cell: (m) => <Progress {...m} />, order: (m) => m.left, width: 40 },
+  { title: "Copied", cell: (m) => <Progress {...m} />, order: (m) => m.left ?? -1, width: 40 },
 ];
 
 export function Reassignments() {
@@ -39,32 +40,49 @@ export function Reassignments() {
       about="A move adds its new replicas first. The old ones leave when those have caught up."
       watched={useWatch<Cluster>("cluster")}
     >
-      {({ moves, problems, note }) => (
+      {({ moves, problems, note, outdated }) => (
         <>
-          <Notes notes={[note, ...moves.map((m) => m.stuck)]} />
+          <Notes notes={[note, ...(moves ?? []).map((m) => m.stuck)]} />
           {problems
             .filter((p) => p.state === 1)
             .map((p) => (
               <Answer key={p.title} problem={p} />
             ))}
-          <Card
-            title={`${many(moves.length, "partition")} moving`}
-            aside={moves.length > 0 && <Progress total={sum(moves.map((m) => m.total))} left={sum(moves.map((m) => m.left))} />}
-          >
-            <Table
-              label="Table of moves"
-              rows={moves}
-              columns={columns}
-              empty={
-                <>
-                  {note ? "No move that you may see is in progress." : "Nothing is moving."} <code>highwater balance</code> and{" "}
-                  <code>highwater drain</code> plan moves for you.
-                </>
-              }
-            />
-          </Card>
+          {moves ? (
+            <Moves moves={moves} hidden={!!note} />
+          ) : (
+            <Card title="It is unknown what is moving">
+              <p>
+                {outdated
+                  ? "Only an active controller knows the moves. Those that have begun are kept, and can end once there is one again."
+                  : "The active controller has not listed the moves. That needs Describe on the cluster."}
+              </p>
+            </Card>
+          )}
         </>
       )}
     </Page>
+  );
+}
+
+function Moves({ moves, hidden }: { moves: Move[]; hidden: boolean }) {
+  const left = moves.some((m) => m.left === null) ? null : sum(moves.map((m) => m.left ?? 0));
+  return (
+    <Card
+      title={`${many(moves.length, "partition")} moving`}
+      aside={moves.length > 0 && <Progress total={sum(moves.map((m) => m.total))} left={left} />}
+    >
+      <Table
+        label="Table of moves"
+        rows={moves}
+        columns={columns}
+        empty={
+          <>
+            {hidden ? "No move that you may see is in progress." : "Nothing is moving."} <code>highwater balance</code> and{" "}
+            <code>highwater drain</code> plan moves for you.
+          </>
+        }
+      />
+    </Card>
   );
 }

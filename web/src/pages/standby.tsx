@@ -41,17 +41,21 @@ function Figures({ standby: s }: { standby: Standby }) {
           <Stat label="Behind" value={duration(s.lag)} detail="since the copy was complete" />
           <Stat
             label="Records not copied"
-            value={s.behind > 0 ? count(s.behind) : "None known"}
-            detail={s.behind > 0 ? "at least" : "the primary may have newer ones"}
+            value={s.behind === null ? "Unknown" : s.behind > 0 ? count(s.behind) : "None known"}
+            detail={
+              s.behind === null ? "only the primary knows its newest ones" : s.behind > 0 ? "at least" : "the primary may have newer ones"
+            }
           />
         </>
       )}
+      {s.role === "primary" && <Stat label="The standby's lag" value="Unknown" detail="only the standby knows it" />}
     </div>
   );
 }
 
 function Details({ standby: s }: { standby: Standby }) {
   const [asking, setAsking] = useState(false);
+  const changesRoles = s.commands.some((c) => c.verb !== "status");
   const ask = s.commands.some((c) => c.verb === "promote") && (
     <button type="button" onClick={() => setAsking(true)}>
       Is it safe to promote?
@@ -60,7 +64,7 @@ function Details({ standby: s }: { standby: Standby }) {
   return (
     <>
       {s.commands.length > 0 && (
-        <Card title="Change the roles" aside={ask}>
+        <Card title={changesRoles ? "Change the roles" : "How far is the standby behind?"} aside={ask}>
           <div class="prose">
             {s.loss && <p>{s.loss}</p>}
             {s.commands.map((c) => (
@@ -69,7 +73,7 @@ function Details({ standby: s }: { standby: Standby }) {
                 <pre>{c.line}</pre>
               </div>
             ))}
-            <p class="muted">A command shows its plan, and asks before it changes anything.</p>
+            {changesRoles && <p class="muted">A command shows its plan, and asks before it changes anything.</p>}
           </div>
         </Card>
       )}

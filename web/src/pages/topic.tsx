@@ -86,7 +86,7 @@ export function TopicPage({ name, tab, query }: { name: string; tab?: string; qu
         <IfAllowed step={{ action: "reassign" }} onClose={close}>
           <Reassign
             partition={open}
-            move={watched.data?.moves.find((m) => m.topic === name && m.partition === open.partition)}
+            move={watched.data?.moves?.find((m) => m.topic === name && m.partition === open.partition)}
             onClose={close}
           />
         </IfAllowed>

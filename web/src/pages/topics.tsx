@@ -50,7 +50,9 @@ export function Topics({ query }: { query: URLSearchParams }) {
         }
       >
         {(c) => {
-          const rows = c.topics.filter((t) => (query.has("internal") || !t.name.startsWith("__") || t.state > 0) && matches(query, t.name));
+          const rows = c.topics.filter(
+            (t) => (query.has("internal") || !t.name.startsWith("__") || (t.state > 0 && t.state !== 3)) && matches(query, t.name),
+          );
           return (
             <>
               <Notes notes={[c.note]} />
@@ -111,8 +113,9 @@ export function Replicas({ partition: p }: { partition: Partition }) {
   return (
     <span class="replicas">
       {p.replicas.map((id, i) => {
-        const [kind, role] =
+        const [kind, listed] =
           id === p.leader ? ["leader", "leader"] : p.inSync.includes(id) ? ["follower", "in sync"] : ["out", "out of sync"];
+        const role = p.state === 3 ? `last known as ${listed}` : listed;
         const end = p.ends?.[i] ?? null;
         const lag = kind === "out" && leaderEnd !== null && end !== null && end < leaderEnd ? `${count(leaderEnd - end)} behind` : "";
         return (
@@ -157,9 +160,9 @@ export const replicasColumn: Column<Partition> = {
 };
 
 const partitionColumns: Column<Partition>[] = [
-  { title: "Topic", cell: (p) => <a href={topicAddress(p.topic)}>{p.topic}</a>, order: (p) => p.topic, width: 32 },
-  numberColumn("Partition", (p) => p.partition, String),
+  { title: "Topic", cell: (p) => <a href={topicAddress(p.topic)}>{p.topic}</a>, order: (p) => p.topic, width: 24 },
   stateColumn,
+  numberColumn("Partition", (p) => p.partition, String),
   replicasColumn,
   numberColumn("Size", (p) => p.bytes, size),
 ];
