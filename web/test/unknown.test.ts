@@ -44,12 +44,12 @@ test("a share group that has acknowledged everything keeps up, and a reset reads
 });
 
 test("partitions without a commit have rows, and can be reset", async () => {
-  await dev.tool("console-consumer --topic orders --from-beginning --max-messages 1 --group billing");
-  await dev.tool("topics --alter --topic orders --partitions 3");
-  await page.goto(`${dev.url}topics/orders`);
-  await stat("Partitions").getByText("3").waitFor();
-  const input = Array.from({ length: 50 }, (_, i) => `${i}\torder\n`).join("");
-  await dev.tool("console-producer --topic orders --reader-property parse.key=true", [], { input });
+  const write = (input: string) => dev.tool("console-producer --topic invoices --reader-property parse.key=true", [], { input });
+  await dev.tool("topics --create --topic invoices --partitions 3");
+  await write("1\tthis key belongs to partition 0\n");
+  await dev.tool("console-consumer --topic invoices --from-beginning --max-messages 1 --group billing");
+  await dev.tool("consumer-groups --delete-offsets --group billing --topic invoices:1,2");
+  await write(Array.from({ length: 50 }, (_, i) => `${i}\tinvoice\n`).join(""));
   await page.goto(`${dev.url}groups?id=billing`);
   await stat("Lag").getByText("50", { exact: true }).waitFor();
   const lags = (await page.getByLabel("Table of partitions").locator("tbody td:nth-child(5)").allInnerTexts()).map(Number);
@@ -111,7 +111,7 @@ test("without a majority, no page shows health", async (t) => {
   const pages: [address: string, says: string | RegExp][] = [
     ["", "none is known to be in sync"],
     ["brokers", /^Unknown$/],
-    ["partitions?problems=1", "jobs"],
+    ["partitions?problems=1&q=jobs", /^jobs$/],
     ["topics/orders", /Unknown: \d partition/],
     ["reassignments", "It is unknown what is moving"],
     ["groups", "workers"],
