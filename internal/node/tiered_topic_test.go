@@ -61,8 +61,8 @@ func startTiered(t *testing.T, more ...string) *tieredTopic {
 		t.Fatal(err)
 	}
 	c, disk := inMemory(t, append([]string{withHTTP, "log.dirs=/m/a", "remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=50",
-		"remote.log.storage.manager.class.name="+plugIn+"RemoteStorageManager", "rsm.config.chunk.size=65536", "rsm.config.storage.root="+root,
-		"rsm.config.storage.backend.class="+plugIn+"storage.filesystem.FileSystemStorage", catalog+"num.partitions=2", catalog+"replication.factor=1",
+		"remote.log.storage.manager.class.name=" + plugIn + "RemoteStorageManager", "rsm.config.chunk.size=65536", "rsm.config.storage.root=" + root,
+		"rsm.config.storage.backend.class=" + plugIn + "storage.filesystem.FileSystemStorage", catalog + "num.partitions=2", catalog + "replication.factor=1",
 		"remote.fetch.max.wait.ms=20", "controller.quorum.fetch.timeout.ms=200", "log.segment.bytes=1048576"}, more...)...)
 	w := &tieredTopic{T: t, disk: disk, log: &logLines{t: t}, objects: root + "/t-*/0/*.log"}
 	var err error
