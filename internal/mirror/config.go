@@ -155,12 +155,16 @@ func (p pair) pattern(name string) pattern {
 
 func (p pair) topics() filter { return filter{p.pattern("topics"), p.pattern("topics.exclude")} }
 
+func (p pair) keepsNames() bool {
+	return strings.HasSuffix(p.text("replication.policy.class"), "IdentityReplicationPolicy")
+}
+
 func (p pair) flow() *Flow {
 	opposite := pair{p.file, p.target, p.source}
 	f := &Flow{
 		Source: p.source, Target: p.target, Enabled: p.is("enabled", "true"),
 		Policy: Policy{
-			Identity:  strings.HasSuffix(p.text("replication.policy.class"), "IdentityReplicationPolicy"),
+			Identity:  p.keepsNames(),
 			Separator: p.text("replication.policy.separator"), InternalSeparator: ".",
 		},
 		RefreshTopics: p.interval("refresh.topics"), RefreshGroups: p.interval("refresh.groups"),
@@ -182,6 +186,7 @@ func (p pair) flow() *Flow {
 		selections:      splitList(p.text("topics")),
 		groupSelections: splitList(p.text("groups")),
 		returns:         opposite.is("enabled", "true"),
+		returnsNames:    opposite.keepsNames(),
 		returned:        opposite.topics(),
 		excludedConfigs: p.pattern("config.properties.exclude"),
 		sourceDefaults:  p.is("use.defaults.from", "source"),

@@ -342,7 +342,7 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 				"The alias %s contains the separator %q, so copies would be copied back without end.", alias, flow.Policy.Separator)
 		}
 	}
-	if flow.Policy.Identity && opposite.Enabled && p.sameAsOpposite("topics") && p.sameAsOpposite("topics.exclude") {
+	if flow.Policy.Identity && opposite.Policy.Identity && opposite.Enabled && p.sameAsOpposite("topics") && p.sameAsOpposite("topics.exclude") {
 		p.note(config.LevelMistake, p.setting("replication.policy.class").Key, "Give each flow topics of its own, or use the default policy.",
 			"Both directions copy the same topics under the same names, so neither copies them. Their records would run in circles.")
 	}

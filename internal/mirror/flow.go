@@ -57,6 +57,7 @@ type Flow struct {
 	selections      []string // the patterns in the key topics
 	groupSelections []string // and those in the key groups
 	returns         bool     // the flow in the other direction is enabled
+	returnsNames    bool     // that flow has the identity policy
 	returned        filter   // the topics of that flow
 	excludedConfigs pattern
 	sourceDefaults  bool // use.defaults.from=source
@@ -137,10 +138,10 @@ func (f *Flow) Copies(topic string) bool {
 	return wanted && !circle && !f.comesBack(topic) && !f.Policy.internal(topic)
 }
 
-// comesBack reports whether the flow in the other direction would copy a topic's copy, because that
-// has the same name. Both flows then leave the topic out.
+// comesBack reports whether the flow in the other direction would copy a topic's copy into the
+// topic itself. Both flows then leave the topic out.
 func (f *Flow) comesBack(topic string) bool {
-	return f.returns && f.Policy.keepsName(topic) && f.returned.passes(topic)
+	return f.returns && f.returnsNames && f.Policy.keepsName(topic) && f.returned.passes(topic)
 }
 
 // Follows reports whether the flow writes checkpoints for a group.

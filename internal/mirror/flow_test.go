@@ -29,6 +29,7 @@ func TestCopies(t *testing.T) {
 	f("A.C.t A.B. A.heartbeats A.C.heartbeats A.x.internal A.x.replica", "topics.exclude=.")
 	f("t u C.t B.t A.t C.B.t B. A.heartbeats A.C.heartbeats x.internal", identity)
 	f("u A.heartbeats A.C.heartbeats", identity, "topics=t,u", "B->A.enabled=true", "B->A.topics=t")
+	f("t u A.heartbeats A.C.heartbeats", "A->B."+identity, "topics=t,u", "B->A.enabled=true") // they come back as B.t and B.u
 }
 
 func TestFollows(t *testing.T) {
