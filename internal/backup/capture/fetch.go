@@ -187,8 +187,10 @@ func (p *partition) reschedule(now time.Time, grown bool) {
 func (d *round) take(f *flight, p *partition, q *kmsg.FetchResponseTopicPartition, now time.Time) error {
 	asked := f.asked[p]
 	c, batches := asked.copy, q.RecordBatches
+	// A promoted standby may serve a fetch without an epoch from its log's start; see cut.Repeat.
+	movedUp := q.ErrorCode == 0 && c.lastEpoch < 0 && q.LogStartOffset > asked.from
 	switch {
-	case q.ErrorCode == kerr.OffsetOutOfRange.Code:
+	case q.ErrorCode == kerr.OffsetOutOfRange.Code, movedUp:
 		d.outOfRange, d.refused[p] = append(d.outOfRange, p), asked
 		return nil
 	case q.ErrorCode != 0:

@@ -2,6 +2,9 @@ package capture
 
 import (
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/backup"
 	"github.com/highwater/highwater/internal/backup/archive"
@@ -23,6 +26,18 @@ func TestStartKeepsWhatNoPointHas(t *testing.T) {
 	f(200, 10, 0)
 	f(510, 10, 0)
 	f(511, 511, 1)
+}
+
+// After a promotion, a leader may answer a fetch of deleted offsets with its first records.
+func TestAnswerFromTheLogStart(t *testing.T) {
+	p := &partition{current: resumeCopy(backup.Log{LastEpoch: kafka.NoLeaderEpoch}, archive.Cursor{Began: 1})}
+	d := &round{runner: new(runner), refused: map[*partition]question{}}
+	f := &flight{asked: map[*partition]question{p: {copy: p.current}}}
+	err := d.take(f, p, &kmsg.FetchResponseTopicPartition{LogStartOffset: 50, HighWatermark: 60,
+		DivergingEpoch: kmsg.NewFetchResponseTopicPartitionDivergingEpoch()}, time.Time{})
+	if err != nil || len(d.outOfRange) != 1 {
+		t.Errorf("the deleted offsets aren't noticed: %v", err)
+	}
 }
 
 // The source's log starts at 50 when it first answers.
