@@ -73,6 +73,7 @@ func (t *tiers) create(n *Node) error {
 	o.HoldsDeletions = func(image *metadata.Image) bool { return !deletes || controller.HoldsDeletions(image) }
 	o.Send, o.Ask, o.NewID, o.Log = n.brokerSender(forCatalog), n.ask, func() kafka.UUID { return newSegmentID(n) }, t.log
 	o.NeverDeletes, o.Cluster = !deletes, func() string { return n.dirs.identity.clusterID }
+	o.MetadataTime = func(offset kafka.Offset) int64 { return n.quorum.TimestampAt(offset) }
 	o.RecoveryEpochStep = raft.RecoveryEpochStep
 	o.OfOriginal = func(id kafka.UUID, leader kafka.LeaderEpoch) bool { return isOfOriginal(n, id, leader) }
 	o.Cache, o.FS = n.static.RemoteCache(), n.opts.FS

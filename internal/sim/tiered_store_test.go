@@ -92,6 +92,7 @@ func (t *remoteTier) newManager(b *broker) *remote.Manager {
 		Replicas:       func() *replica.Set { return b.replicas },
 		HoldsDeletions: func(*metadata.Image) bool { return t.held },
 		Cluster:        func() string { return "" },
+		MetadataTime:   func(offset kafka.Offset) int64 { return b.n.replica.TimestampAt(offset) },
 		NewID:          func() kafka.UUID { return t.UUID("segments") },
 		Sleep:          func(_ context.Context, d time.Duration) error { t.sleep(d); return nil },
 		Go:             func(f func(context.Context)) { b.begin(func() { f(context.Background()) }) },

@@ -5,7 +5,7 @@ package tiered
 // the original has gone on after the snapshots:
 //
 //  1. Each broker keeps a Heartbeat in the bucket: which of its processes was registered at which
-//     offset of the metadata log. It renews that now and again.
+//     offset of the metadata log, and that record's timestamp. It renews that now and again.
 //  2. A restart, a new disk and a failover only extend the metadata log, so every heartbeat stays
 //     true. A broker deletes nothing until it has compared the heartbeats with its metadata.
 //  3. A heartbeat that is false comes from another history. The broker then records in the
@@ -62,12 +62,14 @@ type Heartbeat struct {
 	Incarnation string       `json:"incarnation"`
 	Registered  kafka.Offset `json:"registered"` // the broker epoch, which is an offset of the metadata log
 	Seen        kafka.Offset `json:"seen"`       // the registration was in force at this offset
+	Appended    int64        `json:"appended"`   // the timestamp of the batch at Seen, or 0
 }
 
 // Contradicts reports whether a stored heartbeat comes from another history. own describes the same
 // broker, by metadata and a catalogue that are newer than h. renews is set if this process has
-// written that broker's heartbeat before.
-func (h Heartbeat) Contradicts(own Heartbeat, renews bool) bool {
+// written that broker's heartbeat before. appended is the timestamp at h.Seen in this node's
+// metadata log, or 0 if it lacks that offset.
+func (h Heartbeat) Contradicts(own Heartbeat, renews bool, appended int64) bool {
 	if h.Term != own.Term {
 		return h.Term > own.Term
 	}
@@ -78,5 +80,8 @@ func (h Heartbeat) Contradicts(own Heartbeat, renews bool) bool {
 	}
 	fromTheFuture := h.Seen > own.Seen
 	otherProcess := h.Incarnation != own.Incarnation && own.Registered <= h.Seen
-	return fromTheFuture || otherProcess
+	// A copy's log may have passed h before its brokers register, because its start changes every
+	// partition. It may even have the same leader epoch there.
+	otherRecord := h.Appended != 0 && appended != 0 && h.Appended != appended
+	return fromTheFuture || otherProcess || otherRecord
 }

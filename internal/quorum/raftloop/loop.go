@@ -266,6 +266,23 @@ func (l *Loop) Handle(listener string, req kmsg.Request, respond func(kmsg.Respo
 // Status returns the replica's present state.
 func (l *Loop) Status() raft.Status { return l.replica.Status() }
 
+// TimestampAt is Replica.TimestampAt. It waits for the loop, so no callback may call it.
+func (l *Loop) TimestampAt(offset kafka.Offset) int64 {
+	result := make(chan int64, 1)
+	if !l.post(func(time.Time) error {
+		result <- l.replica.TimestampAt(offset)
+		return nil
+	}) {
+		return 0
+	}
+	select {
+	case timestamp := <-result:
+		return timestamp
+	case <-l.done:
+		return 0
+	}
+}
+
 // LatestSnapshot returns the id of the newest snapshot. ok is false if there is none.
 func (l *Loop) LatestSnapshot() (id kafka.OffsetAndEpoch, ok bool) { return l.replica.LatestSnapshot() }
 

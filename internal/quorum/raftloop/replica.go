@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -367,18 +368,35 @@ func (r *Replica) replacesLog(id kafka.OffsetAndEpoch) bool {
 
 // epochAt returns the epoch of a record. ok is false if the record can't be read from the log.
 func (r *Replica) epochAt(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	if b := r.batchAt(offset); b != nil {
+		return b.PartitionLeaderEpoch(), true
+	}
+	return 0, false
+}
+
+// TimestampAt returns the timestamp of a record's batch in milliseconds, or 0 if the record can't
+// be read from the log.
+func (r *Replica) TimestampAt(offset kafka.Offset) int64 {
+	if b := r.batchAt(offset); b != nil {
+		return b.MaxTimestamp()
+	}
+	return 0
+}
+
+// batchAt returns the intact batch with an offset, or nil.
+func (r *Replica) batchAt(offset kafka.Offset) record.Batch {
 	if offset < r.log.StartOffset() {
-		return 0, false
+		return nil
 	}
 	buf, err := r.log.Read(offset, 1)
 	if err != nil {
-		return 0, false
+		return nil
 	}
-	infos, _, err := parse(buf)
-	if err != nil || len(infos) == 0 {
-		return 0, false
+	if infos, _, err := parse(buf); err != nil || len(infos) == 0 {
+		return nil
 	}
-	return infos[0].Epoch, true
+	b, _, _ := record.Next(buf) // parse has checked it
+	return b
 }
 
 // Register sets the callbacks. The next Deliver is the first to use them.

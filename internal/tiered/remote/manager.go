@@ -37,6 +37,8 @@ type Options struct {
 	// can't take the bucket from its original.
 	NeverDeletes bool
 	Cluster      func() string // returns its ID
+	// MetadataTime returns the timestamp of a batch in the local metadata log, or 0 without it.
+	MetadataTime func(kafka.Offset) int64
 	// OfOriginal reports whether a segment belongs to the cluster that this one was restored from.
 	// It gets the leader epoch of the partition here, and may be nil.
 	OfOriginal func(segment kafka.UUID, leader kafka.LeaderEpoch) bool

@@ -99,7 +99,7 @@ func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	s.locked(func() { recorded = s.catalog.Ownership() })
 	image, verdict := m.o.Replicas().Image(), recorded
 	for id, h := range found { // any order
-		if b := image.Broker(id); b != nil && h.Contradicts(heartbeatOf(image, b, recorded), o.renews) {
+		if b := image.Broker(id); b != nil && h.Contradicts(heartbeatOf(image, b, recorded), o.renews, m.o.MetadataTime(h.Seen)) {
 			verdict = tiered.Ownership{Term: max(verdict.Term, h.Term), Copy: true}
 		}
 	}
@@ -107,6 +107,7 @@ func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	if verdict != recorded {
 		r := tiered.OwnerRecord(verdict)
 		_, err := s.write(ctx, r, r.State)
+		o.judged = err == nil // or the next check would read only this broker's heartbeat, and forget
 		return err
 	}
 	// The registration of a fenced broker may just be being replaced.
@@ -114,7 +115,9 @@ func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	if verdict.Copy || m.o.NeverDeletes || b == nil || b.Fenced {
 		return nil
 	}
-	err = m.o.Store.WriteHeartbeat(ctx, m.o.Cluster(), m.o.ID, heartbeatOf(image, b, verdict))
+	h := heartbeatOf(image, b, verdict)
+	h.Appended = m.o.MetadataTime(h.Seen)
+	err = m.o.Store.WriteHeartbeat(ctx, m.o.Cluster(), m.o.ID, h)
 	o.renews = o.renews || err == nil
 	return err
 }

@@ -34,6 +34,7 @@ type Options struct {
 	HoldsDeletions    func(*metadata.Image) bool
 	NeverDeletes      bool
 	Cluster           func() string
+	MetadataTime      func(kafka.Offset) int64
 	RecoveryEpochStep kafka.LeaderEpoch
 	OfOriginal        func(segment kafka.UUID, leader kafka.LeaderEpoch) bool
 	// Send sends a request to a broker, and Ask to the active controller.
@@ -60,7 +61,7 @@ func New(o Options) *Loop {
 	l.Manager = remote.New(remote.Options{
 		ID: o.ID, Replicas: o.Replicas, Config: o.Config, Store: timedStore{o.Store}, Topic: topic{&l.o}, Partitions: o.Catalog.Partitions,
 		AwaitMetadata: l.awaitMetadata, HoldsDeletions: o.HoldsDeletions, RecoveryEpochStep: o.RecoveryEpochStep,
-		NeverDeletes: o.NeverDeletes, Cluster: o.Cluster,
+		NeverDeletes: o.NeverDeletes, Cluster: o.Cluster, MetadataTime: o.MetadataTime,
 		OfOriginal: o.OfOriginal, MaxCopiers: o.MaxCopiers, Reads: readOptions(&l.o), Await: awaitEnd,
 		Go: l.run, Sleep: sleep, Now: time.Now, NewID: o.NewID, Info: o.Log.Info, Warn: o.Log.Warn,
 	})

@@ -135,12 +135,19 @@ func TestTieredCopyGuide(t *testing.T) {
 		}
 		c.await("highwater get-offsets --topic clicks --time earliest-local | grep :" + uploaded)
 	}
+	// The broker registers beyond the earlier end of the metadata log. In a large cluster, the
+	// elections of a restart take it there.
+	logEnd := "highwater metadata-quorum --bootstrap-controller " + host(firstController) + ":9093 describe --status | awk '/^HighWatermark/ {print $2}'"
 	restartAfter := func(command string) {
 		c.stop(1)
+		end := strings.TrimSpace(c.run(logEnd))
 		c.stop(firstController)
 		for _, id := range []int{firstController, 1} {
 			c.on(id)
 			c.run(command)
+			if id == 1 {
+				c.await(`test "$(` + logEnd + `)" -ge ` + end)
+			}
 			c.start(id)
 		}
 		c.settle()
@@ -150,6 +157,7 @@ func TestTieredCopyGuide(t *testing.T) {
 	restartAfter("cp -a " + data + " " + data + ".snapshot")
 	write(30, 'b', "40")
 	c.awaitHealth() // a restart makes no copy
+	c.configure(firstController, properties[0], "metadata.max.idle.interval.ms=20")
 	restartAfter("rm -r " + data + " && mv " + data + ".snapshot " + data)
 
 	page := c.page("operations/tiered-storage/copy")
