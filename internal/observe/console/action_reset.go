@@ -119,13 +119,23 @@ func planReset(k *connection, s *step) (any, error) {
 			if at.Verdict != nil {
 				end = at.Verdict.HighWatermark
 			}
-			row.Skipped = row.To - inLog(end-*at.Unread)
+			row.Skipped = sharesSkipped(inLog(row.From), row.To, inLog(end-*at.Unread), *at.Unread)
 		default:
 			row.Skipped = row.To - inLog(row.From)
 		}
 		rows = append(rows, row)
 	}
 	return rows, nil
+}
+
+// sharesSkipped is resetRow.Skipped for a share group. even is the target at which as many records
+// wait as now. Any move beyond the position skips an unfinished record, even if more are read
+// again; the result is then the most that it can skip.
+func sharesSkipped(from, to, even, unread int64) int64 {
+	if most := min(to-from, unread); most > 0 {
+		return max(most, to-even)
+	}
+	return to - even
 }
 
 func resetOffsets(k *connection, s *step) (string, error) {

@@ -161,6 +161,23 @@ func TestLiveStreamShowsEveryPartition(t *testing.T) {
 	}
 }
 
+func TestShareResetSkipsUnfinishedRecords(t *testing.T) {
+	const end = 1000
+	for _, c := range []struct{ from, unread, to, want int64 }{
+		{1000, 0, 0, -1000},
+		{900, 0, 950, -50}, // Kafka's start offset trails
+		{400, 600, 1000, 600},
+		{400, 600, 500, 100},
+		{0, 1, 0, -999},
+		{0, 1, 500, 1}, // only the first record is unfinished
+		{0, 700, 500, 500},
+	} {
+		if got := sharesSkipped(c.from, c.to, end-c.unread, c.unread); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
 func TestOutcomeOfChange(t *testing.T) {
 	for err, unknown := range map[error]bool{
 		inPlainWords("b:1", net.ErrClosed):                     true,
