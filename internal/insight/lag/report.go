@@ -21,6 +21,9 @@ type Report struct {
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 
+// CoordinatorOffline is the sentence in Report.Incomplete about groups that no broker can list.
+const CoordinatorOffline = "Some groups may be missing, because their coordinator is offline."
+
 // Cause says why a group lags.
 type Cause string
 

@@ -78,9 +78,18 @@ func (s Reader) ReadGroups(q lag.Query) (*Groups, error) {
 		}
 	}
 	slices.Sort(groups.Missing)
+	if lacksCoordinator(report) {
+		groups.Missing = append(groups.Missing, lag.CoordinatorOffline)
+	}
 	slices.SortFunc(groups.All, func(a, b *Group) int { return cmp.Or(cmp.Compare(rank[a.ID], rank[b.ID]), cmp.Compare(a.ID, b.ID)) })
 	groups.All = slices.CompactFunc(groups.All, func(a, b *Group) bool { return a.ID == b.ID }) // it is moving
 	return groups, nil
+}
+
+// lacksCoordinator reports whether some of the groups that were asked for can't be listed at all.
+func lacksCoordinator(r *lag.Report) bool {
+	named := func(g lag.Group) bool { return g.Cause == lag.Offline && g.Type == "" } // see lag.WithoutCoordinator
+	return slices.Contains(r.Incomplete, lag.CoordinatorOffline) || slices.ContainsFunc(r.Groups, named)
 }
 
 // ListGroups returns the groups of one coordinator, without positions. No names means all.

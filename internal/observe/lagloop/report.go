@@ -93,7 +93,7 @@ func (l *Loop) addOffline(r *lag.Report, q lag.Query, visible api.Visible) {
 	}
 	for partition := range int32(t.Len()) {
 		if len(q.Groups) == 0 && leaderless(partition) {
-			r.Incomplete = append(r.Incomplete, "Some groups may be missing, because their coordinator is offline.")
+			r.Incomplete = append(r.Incomplete, lag.CoordinatorOffline)
 			return
 		}
 	}
