@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/testkit/must"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 func TestAcknowledgeLossWithACLs(t *testing.T) {
@@ -30,7 +32,13 @@ func TestAcknowledgeLossWithACLs(t *testing.T) {
 		}
 		for _, base := range []int64{1, 3} {
 			must.Succeed(t, os.Truncate(filepath.Join(v.Dir, topic+"-0", logfile.SegmentName(base, logfile.LogSuffix)), 0))
-			v.Until("admin", RunDoctor, "--watch 1ms", fmt.Sprintf("acknowledge-loss --bootstrap-server … --topic %s --partition 0 --offsets %d-%[2]d`", topic, base))
+			command := fmt.Sprintf("acknowledge-loss --bootstrap-server … --topic %s --partition 0 --offsets %d-%[2]d`", topic, base)
+			wait.For(t, "the end of the repair", func() error { // an attempt that fails withdraws its loss
+				if out := v.Until("admin", RunDoctor, "--watch 1ms", command); strings.Contains(out, "damaged on this broker") {
+					return errors.New(out)
+				}
+				return nil
+			})
 		}
 	}
 	expect := func(user, args, want string, left int) {
