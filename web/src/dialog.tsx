@@ -47,7 +47,10 @@ export function Dialog({ title, action, dismiss = action ? "Cancel" : "Close", o
     setState({ busy: true });
     action?.run(new FormData(form)).then(
       () => ref.current?.close(),
-      (error) => setState({ error: describe(error) }),
+      (error) => {
+        if (ref.current?.open) setState({ error: describe(error) });
+        else dispatchEvent(new CustomEvent("failed", { detail: `${title}: ${describe(error)}` })); // the user didn't wait
+      },
     );
   };
   return (
@@ -91,11 +94,12 @@ const confirmationMs = 20_000;
 
 /** Shows what the last change has done, also on the next page. */
 export function Confirmation() {
-  const [done, setDone] = useState<{ text: string }>();
+  const [done, setDone] = useState<{ text: string; failed: boolean }>();
   useEffect(() => {
-    const show = (event: Event) => setDone({ text: (event as CustomEvent<string>).detail });
-    addEventListener("done", show);
-    return () => removeEventListener("done", show);
+    const show = (event: Event) => setDone({ text: (event as CustomEvent<string>).detail, failed: event.type === "failed" });
+    const listening = new AbortController();
+    for (const type of ["done", "failed"]) addEventListener(type, show, { signal: listening.signal });
+    return () => listening.abort();
   }, []);
   useEffect(() => {
     const timer = setTimeout(setDone, confirmationMs);
@@ -103,7 +107,7 @@ export function Confirmation() {
   }, [done]);
   return (
     <div class="confirmation" role="status">
-      {done && <p class="notice good">{done.text}</p>}
+      {done && <p class={`notice ${done.failed ? "bad" : "good"}`}>{done.text}</p>}
     </div>
   );
 }

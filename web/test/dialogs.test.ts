@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { cleanUp, type Dev, file, inspect, lacks, open, press, see, startDev } from "./harness.ts";
 
 let dev: Dev;
@@ -87,6 +87,18 @@ test("a record goes to its key's partition, with headers and a null value", asyn
   await press(page, "Write");
   await see(page, "The outcome is unknown");
   await press(page, "Cancel");
+});
+
+test("a change that fails after its dialog was closed says so", async () => {
+  await create("hasty");
+  await page.goto(`${dev.url}topics/hasty/messages`);
+  const sent = new Promise<Route>((resolve) => page.route("**/do", resolve, { times: 1 }));
+  await press(page, "Write a record");
+  await press(page, "Write");
+  const request = await sent;
+  await press(page, "Cancel");
+  await request.abort();
+  await page.locator(".confirmation .bad", { hasText: "The outcome is unknown" }).waitFor();
 });
 
 test("a deletion names automatic creation, and other tabs drop the old records", async () => {
