@@ -13,14 +13,20 @@ import (
 // EndAhead returns the end of the uploads that go on after a leader's log, or 0 if there are none.
 // A segment doesn't count if it has a Fork, or if the log has a newer record. Either shows that the
 // partition has already gone on without it.
+//
+// Until the leader has written, segments of its own epoch and of later ones count too. Restored
+// metadata repeats epochs, so they may be another history's, and would pass for the leader's own.
 func (l *Listing) EndAhead(log History, leader kafka.LeaderEpoch) (end kafka.Offset) {
 	if l.end <= log.End {
 		return 0
 	}
-	newest, _ := log.At(log.End - 1)
+	newest, hasRecord := log.At(log.End - 1)
+	if hasRecord && newest >= leader {
+		return 0
+	}
 	for _, s := range l.Segments {
 		undecided := s.State == CopyFinished && !s.Doomed && s.Fork.State == NotForked
-		if undecided && s.Last >= log.End && newest <= s.LastEpoch() && s.LastEpoch() < leader {
+		if undecided && s.Last >= log.End && newest <= s.LastEpoch() {
 			end = max(end, s.Last+1)
 		}
 	}

@@ -26,5 +26,9 @@ func TestEndAhead(t *testing.T) {
 	f("a released segment", empty, func(s *Segment) { s.Fork.State = ForkReleased }, 0)
 	f("a doomed segment", empty, func(s *Segment) { s.Doomed = true }, 0)
 	f("an unfinished upload", empty, func(s *Segment) { s.State = CopyStarted }, 0)
-	f("the upload of a later leader", empty, func(s *Segment) { s.Epochs[0].Epoch = 6 }, 0)
+	f("another history in the leader's epoch", empty, func(s *Segment) { s.Epochs[0].Epoch = 5 }, 40)
+	f("another history in a later epoch", empty, func(s *Segment) { s.Epochs[0].Epoch = 6 }, 40)
+	written := History{[]Epoch{{5, 0}}, 10}
+	f("the leader's own upload, since it read its end", written, func(s *Segment) { s.Epochs[0].Epoch = 5 }, 0)
+	f("the upload of its successor", written, func(s *Segment) { s.Epochs[0].Epoch = 6 }, 0)
 }

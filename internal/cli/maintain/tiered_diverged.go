@@ -39,7 +39,9 @@ func (t *tieredTool) diverged(dir string, release bool) error {
 
 func (t *tieredTool) handleDiverged(forks *tieredplan.Divergence, dir string, release bool) error {
 	var lines []string
+	segments := 0
 	for _, p := range forks.Partitions {
+		segments += len(p.Spans)
 		var size int64
 		for _, s := range p.Spans {
 			size += int64(s.Size)
@@ -49,7 +51,11 @@ func (t *tieredTool) handleDiverged(forks *tieredplan.Divergence, dir string, re
 	t.section("Remote storage keeps these records, which their leaders lack:", lines)
 	t.section("These have no entry, so they may be from before a restore, or from a copy of the cluster. They can't be released, and stay until you delete their objects:", forks.Unlisted)
 	if dir == "" && !release {
-		t.Env.Println("Nothing was changed. Save them with --save DIRECTORY, and then give them up with --release.")
+		advice := "Save them with --save DIRECTORY"
+		if len(forks.Unlisted) < segments {
+			advice += ", and then give them up with --release"
+		}
+		t.Env.Printf("Nothing was changed. %s.\n", advice)
 		return tool.Exit(1)
 	}
 	if dir != "" && !t.Has(t.dryRun) {
@@ -123,7 +129,7 @@ func syncDir(name string) error {
 func (t *tieredTool) release(forks *tieredplan.Divergence) error {
 	plan, err := t.Release(forks)
 	for _, p := range plan.StillHeld {
-		t.Env.Printf("%v still takes no writes afterwards, because some of its segments can't be released. Its groups stay where they are.\n", p)
+		t.Env.Printf("%v still takes no writes afterwards, because some of its segments have no entry or are left out. Its groups stay where they are. If its log is empty, highwater tiered rebuild writes the entries.\n", p)
 	}
 	if err != nil {
 		return err
@@ -152,7 +158,7 @@ func (t *tieredTool) release(forks *tieredplan.Divergence) error {
 	for _, p := range plan.Groups {
 		t.moveLaterGroups(p)
 	}
-	if t.unchecked != nil {
+	if t.unchecked != nil || plan.StillHeld != nil {
 		return tool.Exit(1)
 	}
 	return nil

@@ -63,6 +63,9 @@ func (t *Planner) findForksOf(p *Partition, forks *Divergence) error {
 	}
 	forks.Unknown = slices.Concat(forks.Unknown, manifests.Unusable, p.describeIncomplete())
 	listing := t.Catalog.List(p.Partition)
+	if err := t.checkEpoch(p, log.History.End); err != nil {
+		return err
+	}
 	unknown := slices.DeleteFunc(slices.Clone(found), func(s *tiered.Segment) bool { return !t.isUnknown(s.Partition, s.ID) })
 	lost := tiered.NewView(listing.With(found), log.History).NewForks(log.Start, kafka.LeaderEpoch(p.State.LeaderEpoch))
 	others, err := t.ofOtherHistory(listing, unknown, log)
@@ -81,6 +84,21 @@ func (t *Planner) findForksOf(p *Partition, forks *Divergence) error {
 		t.Catalog.Apply(tiered.Record{Segment: tiered.ForkRecord(&s, s.Fork)})
 	}
 	return nil
+}
+
+// checkEpoch returns an error if a leader is held by uploads that it can't mark as lost. After a
+// release, its new records would have their offsets and their epoch.
+func (t *Planner) checkEpoch(p *Partition, end kafka.Offset) error {
+	epoch := kafka.LeaderEpoch(p.State.LeaderEpoch)
+	tooNew := func(s *tiered.Segment) bool { return s.Last >= end && s.LastEpoch() >= epoch }
+	if !slices.ContainsFunc(t.Catalog.List(p.Partition).Segments, tooNew) {
+		return nil
+	}
+	if held, err := t.isHeld(p, end); !held {
+		return err
+	}
+	return fmt.Errorf("it takes no writes, and is only in leader epoch %d; its uploads are from a copy of this cluster, or from before its restore; "+
+		"restart the broker that leads it until its epoch is higher than theirs", epoch)
 }
 
 // ofOtherHistory returns the unknown segments that have records which the log lacks, with their

@@ -50,7 +50,7 @@ func (t *Planner) Rebuild() (*Rebuild, error) {
 
 var whyLeft = map[tiered.Verdict]string{
 	tiered.BelowStart:  "they were deleted, and lie below the log start",
-	tiered.Truncated:   "the log doesn't have these records, and highwater tiered diverged saves them",
+	tiered.Truncated:   "the log lacks some or all of these records, and highwater tiered diverged saves them",
 	tiered.Superfluous: "other segments or the leader's disk have these records",
 }
 
@@ -87,6 +87,9 @@ func (t *Planner) planRebuild(plan *Rebuild, p *Partition) error {
 		}
 		return nil
 	}
+	if err := t.doubtSuperfluous(listing, found, verdicts, log); err != nil {
+		return err
+	}
 	judged := map[tiered.Verdict][]*tiered.Segment{}
 	for i, s := range found {
 		judged[verdicts[i]] = append(judged[verdicts[i]], s)
@@ -105,6 +108,24 @@ func (t *Planner) planRebuild(plan *Rebuild, p *Partition) error {
 	if log != nil {
 		if holes := log.Holes(listing.With(entries)); holes != nil {
 			plan.Holes = append(plan.Holes, fmt.Sprintf("%v: %s", p.Partition, OffsetRanges(holes)))
+		}
+	}
+	return nil
+}
+
+// doubtSuperfluous corrects the verdict of each segment that shares only its first records with the
+// log, or only its offsets and epochs. It may be the only copy of the others.
+func (t *Planner) doubtSuperfluous(listing *tiered.Listing, found []*tiered.Segment, verdicts []tiered.Verdict, log *tiered.LeaderLog) error {
+	for i, s := range found {
+		if log == nil || verdicts[i] != tiered.Superfluous {
+			continue
+		}
+		other, err := t.ofOtherHistory(listing, []*tiered.Segment{s}, log)
+		if err != nil {
+			return err
+		}
+		if len(other) > 0 {
+			verdicts[i] = tiered.Truncated
 		}
 	}
 	return nil
