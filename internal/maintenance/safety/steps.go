@@ -135,6 +135,7 @@ func CancelMove(c *Cluster, id kafka.TopicPartition) Verdict {
 	}
 	p := &t.after.Partitions[i]
 	p.Replicas, p.ISR, p.Adding, p.Removing = without(p.Replicas, p.Adding), without(p.ISR, p.Adding), nil, nil
+	t.checkLastCopies(*p)
 	return t.verdict()
 }
 

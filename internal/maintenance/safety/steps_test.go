@@ -81,6 +81,10 @@ func TestSteps(t *testing.T) {
 	f(move(2), "broker 2 would receive 100 bytes, but has room for 70")
 	b := &c.Partitions[1]
 	f(CancelMove(c, b.ID), yes)
+	b.LastCopies = ids{2}
+	f(CancelMove(c, b.ID), "b-0 would leave broker 2, which has records that remote storage lacks")
+	b.LastCopies = ids{1}
+	f(CancelMove(c, b.ID), yes)
 	b.Leader, b.ISR = 2, ids{2}
 	f(CancelMove(c, b.ID), "b-0 would go offline")
 	b.Leader, b.ISR = 1, ids{1}

@@ -141,10 +141,8 @@ func (t *trial) checkPartition(i int) {
 	case c.service(end) < was:
 		noWrites(end, " when its move ends")
 	}
-	if t.moved[i] && len(p.LastCopies) > 0 {
-		for _, id := range without(p.LastCopies, p.Target()) {
-			t.refuseFor(p.ID, LastCopy, "would leave broker %d, which has records that remote storage lacks; wait until it has uploaded them again", id)
-		}
+	if t.moved[i] {
+		t.checkLastCopies(p)
 	}
 	switch {
 	case !t.moved[i] || !end.Moving():
@@ -152,6 +150,13 @@ func (t *trial) checkPartition(i int) {
 		t.refuseFor(p.ID, Stuck, "has no leader to copy from")
 	default:
 		t.refuseFor(p.ID, Stuck, "would not finish its move: brokers %v are down or not in sync", c.awaited(end))
+	}
+}
+
+// checkLastCopies takes a partition to which the step has given another target.
+func (t *trial) checkLastCopies(p Partition) {
+	for _, id := range without(p.LastCopies, p.Target()) {
+		t.refuseFor(p.ID, LastCopy, "would leave broker %d, which has records that remote storage lacks; wait until it has uploaded them again", id)
 	}
 }
 
