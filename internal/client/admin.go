@@ -43,6 +43,7 @@ type Admin struct {
 	inKRaftMode   bool  // a bootstrap node was seen to be
 	local         bool  // see IsLocal
 	signpost      signpost
+	repeats       int // see Repeats
 	// ReadCommitted makes end-offset lookups return the last stable offset.
 	ReadCommitted bool
 	// PlainTimeouts is for our own tools, whose errors need not look like the AdminClient's.
@@ -269,9 +270,21 @@ func (a *Admin) try(call string, timeout time.Duration, send func(context.Contex
 			return nil, Exception("TimeoutException", fmt.Sprintf("Call(callName=%s, deadlineMs=%d, tries=%d, nextAllowedTryMs=%d) timed out at %d after %d attempt(s)",
 				call, deadline.UnixMilli(), tries, now+pause.Milliseconds(), now, tries))
 		}
+		if !failedToDial(err) {
+			a.repeats++
+		}
 		_ = Sleep(a.Context, min(pause, left))
 		pause = retries.Next(pause)
 	}
+}
+
+// Repeats counts the attempts that were repeated, although a node may have acted on them. If it
+// grows during a change, a refusal may only mean that an earlier attempt has made the change.
+func (a *Admin) Repeats() int { return a.repeats }
+
+func failedToDial(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 func minTime(a, b time.Time) time.Time {

@@ -8,9 +8,7 @@ package client
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
@@ -134,7 +132,7 @@ func (a *Admin) inZooKeeperMode(ctx context.Context) bool {
 func (a *Admin) activeOr(ctx context.Context, other *anyNode, req kmsg.Request) (kmsg.Response, error) {
 	if a.discover(ctx) == nil && a.active >= 0 {
 		resp, err := a.send(ctx, a.active, req)
-		if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
+		if !failedToDial(err) {
 			return resp, err
 		}
 	}

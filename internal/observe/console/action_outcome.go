@@ -25,6 +25,21 @@ func changeError(err error) error {
 	if err == nil || refused || client.Denied(err) {
 		return err
 	}
+	return unknownOutcome(err)
+}
+
+// change is changeError for a request that the client repeats. After a lost answer, the broker may
+// refuse the repetition because the change is made, as with "the topic already exists".
+func (k *connection) change(send func() error) error {
+	before := k.Admin.Repeats()
+	err := send()
+	if err != nil && k.Admin.Repeats() > before && !client.Denied(err) {
+		return unknownOutcome(err)
+	}
+	return changeError(err)
+}
+
+func unknownOutcome(err error) error {
 	return fmt.Errorf("the outcome is unknown, so look before you try again. The change may have been made: %w", err)
 }
 

@@ -154,12 +154,12 @@ func resetOffsets(k *connection, s *step) (string, error) {
 		}
 		targets[row.key()] = row.To
 	}
-	if g.Type == "share" {
-		err = resetShareOffsets(l, g, targets)
-	} else {
-		err = k.Admin.AlterGroupOffsets(g.ID, targets)
-	}
-	return fmt.Sprintf("Reset the offsets of %s.", g.ID), changeError(err)
+	return fmt.Sprintf("Reset the offsets of %s.", g.ID), k.change(func() error {
+		if g.Type == "share" {
+			return resetShareOffsets(l, g, targets)
+		}
+		return k.Admin.AlterGroupOffsets(g.ID, targets)
+	})
 }
 
 func resetShareOffsets(l *layout, g *clusterview.Group, targets map[kafka.TopicPartition]int64) error {

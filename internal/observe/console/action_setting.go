@@ -81,7 +81,7 @@ func changeSetting(k *connection, s *step) (string, error) {
 	if s.Default {
 		value = "the brokers' default"
 	}
-	return fmt.Sprintf("Set %s of %s to %s.", s.Setting, s.Topic, value), changeError(alterConfigs(k, s.settingRequest()))
+	return fmt.Sprintf("Set %s of %s to %s.", s.Setting, s.Topic, value), k.change(func() error { return alterConfigs(k, s.settingRequest()) })
 }
 
 func (s *step) settingRequest() *kmsg.IncrementalAlterConfigsRequest {

@@ -158,21 +158,24 @@ func createTopic(k *connection, s *step) (string, error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = k.Admin.RequestTimeoutMillis()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: s.Topic, NumPartitions: cmp.Or(s.Partitions, -1), ReplicationFactor: cmp.Or(s.Factor, -1)}}
-	r, err := k.Admin.Controller("createTopics", req)
-	if err != nil {
-		return "", changeError(err)
-	}
-	for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
-		err = cmp.Or(err, codeError(t.ErrorCode, t.ErrorMessage))
-	}
+	err := k.change(func() error {
+		r, err := k.Admin.Controller("createTopics", req)
+		if err != nil {
+			return err
+		}
+		for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
+			err = cmp.Or(err, codeError(t.ErrorCode, t.ErrorMessage))
+		}
+		return err
+	})
 	if client.Denied(err) {
 		return "", refuse(http.StatusForbidden, "your ACLs don't allow this. It needs Create on the topic, or on the cluster")
 	}
-	return fmt.Sprintf("Created the topic %s.", s.Topic), changeError(err)
+	return fmt.Sprintf("Created the topic %s.", s.Topic), err
 }
 
 func deleteTopic(k *connection, s *step) (string, error) {
-	return fmt.Sprintf("Deleted the topic %s.", s.Topic), changeError(k.Admin.DeleteTopics([]string{s.Topic}))
+	return fmt.Sprintf("Deleted the topic %s.", s.Topic), k.change(func() error { return k.Admin.DeleteTopics([]string{s.Topic}) })
 }
 
 func setMinISR(k *connection, s *step) (string, error) {
@@ -182,11 +185,11 @@ func setMinISR(k *connection, s *step) (string, error) {
 
 func reassign(k *connection, s *step) (string, error) {
 	target := append([]int32{}, clusterview.ConvertIDs[int32](s.Replicas)...) // nil would cancel a move
-	return fmt.Sprintf("Began to move %s to the brokers %v.", s.partition(), target), changeError(setTarget(k, s, target))
+	return fmt.Sprintf("Began to move %s to the brokers %v.", s.partition(), target), k.change(func() error { return setTarget(k, s, target) })
 }
 
 func cancelMove(k *connection, s *step) (string, error) {
-	return fmt.Sprintf("Cancelled the move of %s.", s.partition()), changeError(setTarget(k, s, nil))
+	return fmt.Sprintf("Cancelled the move of %s.", s.partition()), k.change(func() error { return setTarget(k, s, nil) })
 }
 
 func setTarget(k *connection, s *step, replicas []int32) error {
