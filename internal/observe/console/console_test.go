@@ -15,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/insight/lag"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -187,6 +188,14 @@ func TestOutcomeOfChange(t *testing.T) {
 		if text := changeError(err).Error(); strings.Contains(text, "outcome is unknown") != unknown || strings.Contains(text, "closed network") {
 			t.Error(text)
 		}
+	}
+}
+
+func TestOfflineCoordinatorHidesNoOtherGap(t *testing.T) {
+	page := &groupsPage{Missing: []string{lag.CoordinatorOffline}}
+	page.addGaps([]string{lag.CoordinatorOffline, "Broker 2 is busy."}, false)
+	if !slices.Equal(page.Notes, []string{"Some causes may be unknown. Broker 2 is busy."}) {
+		t.Error(page.Notes)
 	}
 }
 

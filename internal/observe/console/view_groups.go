@@ -106,6 +106,8 @@ func (page *groupsPage) addGaps(gaps []string, one bool) {
 	switch {
 	case one && len(page.Groups) > 0:
 		page.Missing = []string{}
+	case slices.Equal(page.Missing, []string{lag.CoordinatorOffline}):
+		gaps = slices.DeleteFunc(slices.Clone(gaps), func(gap string) bool { return gap == lag.CoordinatorOffline })
 	case len(page.Missing) > 0: // the gaps would name the same brokers again
 		return
 	case len(page.Groups) == 0:
