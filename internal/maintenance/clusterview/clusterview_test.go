@@ -227,8 +227,9 @@ func TestStateWithoutAnswers(t *testing.T) {
 	}
 	all, lost := []int32{1, 2, 3}, context.DeadlineExceeded
 	f(nil, 0, all, Healthy)
-	f(nil, 3, all, UnderReplicated)
-	f(nil, 1, all, Offline)
+	f(nil, 3, all, Unknown)
+	f(nil, 3, []int32{1, 2}, UnderReplicated)
+	f(nil, 1, all, Unknown)
 	f(lost, 0, all, Unknown)
 	f(lost, 0, []int32{1, 2}, Unknown)
 	f(lost, 3, all, RefusingWrites)

@@ -33,16 +33,21 @@ const (
 	Offline         State = "Offline"
 )
 
-// State is the verdict of doctor and the console on a partition. A broker that doesn't answer
-// serves nobody, even if the cluster still counts on it. Without a majority of the controllers, an
-// ISR says nothing about the present, so only harm can be known.
+// State is the verdict of doctor and the console on a partition. A broker that doesn't answer, and
+// on which the controllers still count, may have just failed or be unreachable only from here.
+// Without a majority of the controllers, nobody vouches for such a broker, and an ISR says nothing
+// about the present, so only harm can be known.
 func (x *Diagnosis) State(p safety.Partition) State {
-	p, listed := x.Served(p), len(p.ISR)
-	s := x.ListedState(p)
-	switch {
-	case !x.Outdated() || s == Offline:
-		return s
-	case s == RefusingWrites || len(x.InSync(p)) < listed: // only a controller can shrink the ISR
+	served := x.Served(p)
+	listed, felt := x.ListedState(p), x.ListedState(served)
+	switch outdated := x.Outdated(); {
+	case !outdated && (felt == listed || listed == RefusingWrites):
+		return listed
+	case !outdated:
+		return Unknown
+	case felt == Offline:
+		return Offline
+	case felt == RefusingWrites || len(x.InSync(served)) < len(p.ISR): // only a controller can shrink the ISR
 		return RefusingWrites
 	}
 	return Unknown

@@ -56,8 +56,6 @@ type diagnosis struct {
 	outdated bool    // see clusterview.Diagnosis.Outdated
 	noQuorum error
 	recovery []string // what a recovered quorum waits for
-	// successors counts the partitions whose leader is silent while another replica is in sync.
-	successors int
 }
 
 // diagnose takes over the view of x, and changes it.
@@ -72,11 +70,7 @@ func diagnose(k *connection, x *clusterview.Diagnosis) *diagnosis {
 	}
 	for i, p := range v.Partitions {
 		d.states = append(d.states, state(slices.Index(states, x.State(p))))
-		served := v.Served(p)
-		if served.Leader == kafka.NoBroker && slices.ContainsFunc(v.InSync(p), func(id kafka.BrokerID) bool { return slices.Contains(served.ISR, id) }) {
-			d.successors++
-		}
-		v.Partitions[i] = served
+		v.Partitions[i] = v.Served(p)
 	}
 	for i, b := range v.Brokers {
 		v.Brokers[i].Live = b.Live && v.Reports[b.ID].Err == nil
@@ -141,7 +135,7 @@ func (d *diagnosis) problems() []problem {
 				topic, causes = p.ID.Topic, append(causes, d.shortage(p))
 			}
 			for _, id := range d.OutOfSync(p) {
-				blamed[id] = s != unknown // that is no broker's fault
+				blamed[id] = s != unknown || !d.outdated // a lost majority is no broker's fault
 			}
 		}
 		for _, f := range d.findings {
@@ -150,7 +144,7 @@ func (d *diagnosis) problems() []problem {
 			}
 		}
 		if len(names) > 0 {
-			all = append(all, problem{s >= refusingWrites, s, fmt.Sprintf("%s: %s", states[s], clusterview.Many(len(names), "partition")), clusterview.FirstFew(names), list(causes), d.advice(s, len(names))})
+			all = append(all, problem{s >= refusingWrites, s, fmt.Sprintf("%s: %s", states[s], clusterview.Many(len(names), "partition")), clusterview.FirstFew(names), list(causes), d.advice(s)})
 		}
 	}
 	if lines := d.LossLines(); len(lines) > 0 {
@@ -179,19 +173,19 @@ func (d *diagnosis) problems() []problem {
 	return all
 }
 
-// advice says what to do about all n partitions in a state. It suggests an unclean election only if
+// advice says what to do about the partitions in a state. It suggests an unclean election only if
 // nothing else may help.
-func (d *diagnosis) advice(s state, n int) string {
+func (d *diagnosis) advice(s state) string {
 	switch {
 	case s == refusingWrites && d.outdated:
 		return "Producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. Start the brokers named here, and the controllers."
+	case s == unknown && !d.outdated:
+		return "The controller still counts on the brokers named here. If they have failed, it soon notices. If this stays, check the network from here to them."
 	case s != offline:
 	case len(d.recovery) > 0:
 		return strings.Join(d.recovery, " ")
 	case d.noQuorum != nil:
 		return "Only an active controller can elect another leader. Start the brokers named here, and the controllers."
-	case d.successors == n:
-		return "Other replicas are in sync. The controller elects one of them as soon as it has noticed. If this stays, check the network from here to the broker."
 	}
 	return advice[s]
 }

@@ -30,6 +30,8 @@ func headlineOf(page *clusterPage, role pair.Role, s *standby.Status) headline {
 		return headline{"bad", "This primary serves no clients until its peer confirms that it wasn't promoted."}
 	case harmed:
 		return headline{"bad", "Clients are affected."}
+	case slices.ContainsFunc(page.Problems, func(p problem) bool { return p.State == unknown }):
+		return headline{"warn", "A broker doesn't answer, so clients may be affected."}
 	case role == pair.Primary && s == nil:
 		return headline{"warn", "This is the primary of a pair. The console can't see whether it serves clients."}
 	case troubled:

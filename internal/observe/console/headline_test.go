@@ -22,6 +22,7 @@ func TestHeadline(t *testing.T) {
 	f(pair.None, nil, "good", "are in sync")
 	f(pair.None, nil, "good", "moving", problem{State: copying})
 	f(pair.None, nil, "bad", "Clients are affected", problem{Harms: true})
+	f(pair.None, nil, "warn", "may be affected", problem{State: unknown})
 	f(pair.Primary, peer(pair.Unknown), "warn", "Clients can work", problem{})
 	f(pair.Primary, &standby.Status{AwaitsPeer: true}, "bad", "serves no clients")
 	f(pair.Primary, peer(pair.Standby), "info", "Only the standby knows")

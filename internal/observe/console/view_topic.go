@@ -117,7 +117,7 @@ func matchingACLs(k *connection, name string) [][]string {
 func (d *diagnosis) why(key kafka.TopicPartition) []string {
 	p, _ := d.Partition(key)
 	lines, s := []string{}, d.state(p)
-	if s == healthy || s == unknown {
+	if s == healthy || (s == unknown && d.outdated) {
 		return lines
 	} else if s == refusingWrites {
 		lines = append(lines, d.shortage(p))
