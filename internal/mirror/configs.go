@@ -33,8 +33,9 @@ var timestampLimits = []string{"message.timestamp.before.max.ms", "message.times
 // override of its own for that key, such as a longer retention. So only an override that came from
 // the source is removed then.
 func (f *Flow) PlanConfigs(source, target []TopicConfig, followed []string) (p ConfigPlan) {
-	overrides := make(map[string]string)
+	overrides, ofCopy := make(map[string]string), make(map[string]TopicConfig)
 	for _, c := range target {
+		ofCopy[c.Name] = c
 		if c.Source == kmsg.ConfigSourceDynamicTopicConfig && c.Value != nil {
 			overrides[c.Name] = *c.Value
 		}
@@ -44,7 +45,7 @@ func (f *Flow) PlanConfigs(source, target []TopicConfig, followed []string) (p C
 			continue
 		}
 		value, set := overrides[c.Name]
-		switch wanted := f.valueForCopy(c); {
+		switch wanted := f.valueForCopy(c, ofCopy[c.Name]); {
 		case wanted != nil:
 			p.Followed = append(p.Followed, c.Name)
 			if !set || value != *wanted {
@@ -62,16 +63,22 @@ func (f *Flow) PlanConfigs(source, target []TopicConfig, followed []string) (p C
 }
 
 // valueForCopy returns the override that a config of the source asks for, or nil.
-func (f *Flow) valueForCopy(c TopicConfig) *string {
+func (f *Flow) valueForCopy(c, ofCopy TopicConfig) *string {
+	leftToTarget := c.Source == kmsg.ConfigSourceDefaultConfig && !f.sourceDefaults
 	switch {
-	case c.Source == kmsg.ConfigSourceDefaultConfig && !f.sourceDefaults:
-		return nil
-	case slices.Contains(timestampLimits, c.Name):
+	case slices.Contains(timestampLimits, c.Name) && (!leftToTarget || mayDiffer(c, ofCopy)):
 		return new(strconv.FormatInt(math.MaxInt64, 10))
-	case c.Source == kmsg.ConfigSourceStaticBrokerConfig:
+	case leftToTarget, c.Source == kmsg.ConfigSourceStaticBrokerConfig:
 		return nil
 	}
 	return c.Value
+}
+
+// mayDiffer reports whether a copy without an override may have another value than its source.
+// Kafka 4, for one, limits timestamps by default, and Kafka 3 doesn't. An override hides the
+// target's default, so it must stay.
+func mayDiffer(c, ofCopy TopicConfig) bool {
+	return ofCopy.Source == kmsg.ConfigSourceDynamicTopicConfig || (c.Value != nil && ofCopy.Value != nil && *c.Value != *ofCopy.Value)
 }
 
 // followedPrefix begins the key of a record in the status topic. Kafka's MirrorMaker skips it.

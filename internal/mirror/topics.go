@@ -14,10 +14,11 @@ type NewTopic struct {
 	FactorKey string
 }
 
-// NewCopy returns the topic to create on the target for a topic of the source.
-func (f *Flow) NewCopy(topic string, partitions int32, configs []TopicConfig) NewTopic {
+// NewCopy returns the topic to create on the target for a topic of the source. defaults has the
+// values that a topic gets there, if they are known.
+func (f *Flow) NewCopy(topic string, partitions int32, configs, defaults []TopicConfig) NewTopic {
 	t := NewTopic{f.Remote(topic), partitions, f.ReplicationFactor, map[string]string{}, "replication.factor"}
-	for _, c := range f.PlanConfigs(configs, nil, nil).Changes {
+	for _, c := range f.PlanConfigs(configs, defaults, nil).Changes {
 		t.Configs[c.Name] = *c.Value
 	}
 	return t

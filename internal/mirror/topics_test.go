@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,7 +32,24 @@ func TestConfigChanges(t *testing.T) {
 	f(" changed=2 new=3 removed=4 default=5 cluster=7 purged", "A->B.use.defaults.from=source")
 	f(" new=3 removed min.insync.replicas=8 purged", "config.properties.exclude=c.*")
 	equal(t, flowOf(t).PlanConfigs(source, target, []string{"gone", "purged"}).Followed, []string{"changed", "cluster", "new", "purged", "same"})
-	equal(t, flowOf(t).NewCopy("t", 3, source), NewTopic{"A.t", 3, 2, map[string]string{"same": "1", "changed": "2", "new": "3", "cluster": "7"}, "replication.factor"})
+	equal(t, flowOf(t).NewCopy("t", 3, source, nil), NewTopic{"A.t", 3, 2, map[string]string{"same": "1", "changed": "2", "new": "3", "cluster": "7"}, "replication.factor"})
+}
+
+func TestTimestampLimitOfTheTarget(t *testing.T) {
+	const key, hour, none = "message.timestamp.after.max.ms", "3600000", "9223372036854775807"
+	f := func(ofSource, ofCopy string, from kmsg.ConfigSource, want ConfigPlan) {
+		t.Helper()
+		source := []TopicConfig{{Name: key, Value: &ofSource, Source: kmsg.ConfigSourceDefaultConfig}}
+		got := flowOf(t).PlanConfigs(source, []TopicConfig{{Name: key, Value: &ofCopy, Source: from}}, nil)
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("from %s to %s (%v): %+v", ofSource, ofCopy, from, got)
+		}
+	}
+	lifted := ConfigPlan{[]ConfigChange{{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(none)}}, []string{key}}
+	f(hour, hour, kmsg.ConfigSourceDefaultConfig, ConfigPlan{})
+	f(none, hour, kmsg.ConfigSourceDefaultConfig, lifted)
+	f(hour, "1000", kmsg.ConfigSourceStaticBrokerConfig, lifted)
+	f(none, none, kmsg.ConfigSourceDynamicTopicConfig, ConfigPlan{Followed: []string{key}})
 }
 
 func TestACLs(t *testing.T) {

@@ -95,3 +95,13 @@ func TestCopyTakesEveryTimestampOfTheSource(t *testing.T) {
 		t.Errorf("the copy has the timestamp %d: %v", got.Timestamp, err)
 	}
 }
+
+func TestCopyIgnoresTheTargetsDefaultForTimestamps(t *testing.T) {
+	b := newBedOf(t, nil, []string{"log.message.timestamp.after.max.ms=1000", "log.message.timestamp.before.max.ms=1000"})
+	b.a.Create("t", "retention.ms=-1")
+	for _, at := range []time.Time{time.UnixMilli(1000), time.Now().Add(30 * time.Minute)} {
+		must.Succeed(t, b.a.client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Timestamp: at}).FirstErr())
+	}
+	b.start()
+	b.awaitEnd("A.t", 2)
+}

@@ -30,7 +30,7 @@ func TestRefusedCopyNamesItsFactor(t *testing.T) {
 	defer flow.close()
 	_, err = kadm.NewClient(flow.target.Client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: topicrules.MinReplicasKey, Value: new("3")}})
 	must.Succeed(t, err)
-	text := fmt.Sprint(flow.createTopics(t.Context(), flow.target, []mirror.NewTopic{wanted.NewCopy("t", 1, nil)}))
+	text := fmt.Sprint(flow.createTopics(t.Context(), flow.target, []mirror.NewTopic{wanted.NewCopy("t", 1, nil, nil)}))
 	if !strings.Contains(text, topicrules.MinReplicasKey+"=3") || !strings.Contains(text, "replication.factor, which is 1") {
 		t.Error(text)
 	}

@@ -149,11 +149,12 @@ func (f *flow) remember(source map[string]topicInfo, discover bool) {
 func (f *flow) createCopies(ctx context.Context, names []string, source map[string]topicInfo) error {
 	// A copy without its source's retention and cleanup policy could lose records.
 	configs, err := f.source.configs(ctx, names)
+	defaults := f.targetDefaults(ctx, names)
 	var topics []mirror.NewTopic
 	var notes []mirror.Record
 	for _, name := range names {
 		if c, ok := configs[name]; ok {
-			t := f.NewCopy(name, int32(len(source[name].leaders)), c)
+			t := f.NewCopy(name, int32(len(source[name].leaders)), c, defaults)
 			topics, notes = append(topics, t), append(notes, mirror.FollowedRecord(t.Name, slices.Sorted(maps.Keys(t.Configs))))
 		}
 	}
@@ -163,6 +164,27 @@ func (f *flow) createCopies(ctx context.Context, names []string, source map[stri
 		}
 	}
 	return errors.Join(f.createTopics(ctx, f.target, topics), err)
+}
+
+// targetDefaults asks which configs the first of some copies would get without overrides. If the
+// target doesn't say, the next sync of the configs makes up for it.
+func (f *flow) targetDefaults(ctx context.Context, names []string) (defaults []mirror.TopicConfig) {
+	if len(names) == 0 {
+		return nil
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.ValidateOnly = true
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: f.Remote(names[0]), NumPartitions: 1, ReplicationFactor: f.ReplicationFactor}}
+	resp, err := req.RequestWith(ctx, f.target)
+	if err != nil {
+		return nil
+	}
+	for _, t := range resp.Topics {
+		for _, c := range t.Configs {
+			defaults = append(defaults, mirror.TopicConfig{Name: c.Name, Value: c.Value})
+		}
+	}
+	return defaults
 }
 
 func (f *flow) addPartitions(ctx context.Context, names []string, source map[string]topicInfo) (all error) {
