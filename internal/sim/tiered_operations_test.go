@@ -215,7 +215,7 @@ func (m *tiering) learnMarkers(log *storage.Log) {
 }
 
 func TestTieredWaits(t *testing.T) {
-	for _, ending := range []func(*tiering){(*tiering).awaitCatalog, (*tiering).awaitStore, (*tiering).startAsCopy} {
+	for _, ending := range []func(*tiering){(*tiering).awaitCatalog, (*tiering).awaitStore, (*tiering).startAsCopy, (*tiering).loseToContest, (*tiering).awaitHeartbeat} {
 		sweep(t, 3, tieredEnding(ending))
 	}
 }
@@ -271,17 +271,61 @@ func (m *tiering) startAsCopy() {
 	m.boot(all...)
 	m.until("the finding (T17)", func() bool { return m.leader().tiered() != nil && m.findings(m.leader()).Copy })
 	m.deleteRecords(m.writer(), batches[15].NextOffset())
+	m.until("the contest (T17)", func() bool {
+		_, ok := m.tier.heartbeats[tiered.Contest]
+		return ok
+	})
 	m.sleep(5 * time.Second)
 	m.halt(all...)
 	clear(m.tier.heartbeats)
 	m.boot(all...)
 	m.sleep(10 * time.Second)
+	m.takeBucketOver(batches[15])
+}
+
+// loseToContest lets another history find this one's heartbeats. It may be the original, so the
+// running brokers must delete nothing until the takeover (T17).
+func (m *tiering) loseToContest() {
+	batches := m.uploadAndKeep()
+	m.tier.heartbeats[tiered.Contest], m.tier.wasCopy = tiered.Heartbeat{}, true
+	m.awaitFindings("the contest (T17)", func(f tieredmsg.Findings) bool { return f.Copy })
+	m.tier.isCopy = true
+	m.deleteRecords(m.writer(), batches[15].NextOffset())
+	m.sleep(10 * time.Second)
+	m.takeBucketOver(batches[15])
+}
+
+// awaitHeartbeat hides whether there is a contest. The brokers must say so, and delete nothing.
+func (m *tiering) awaitHeartbeat() {
+	batches := m.uploadAndKeep()
+	m.tier.garbled = true
+	m.awaitFindings("the unread heartbeat (T17)", func(f tieredmsg.Findings) bool { return f.UnreadHeartbeat == errGarbled.Error() })
+	m.tier.isCopy = true
+	m.deleteRecords(m.writer(), batches[15].NextOffset())
+	m.sleep(10 * time.Second)
+	m.tier.garbled, m.tier.isCopy = false, false
+	m.awaitDeleted(batches[15])
+	m.awaitFindings("the end of the finding", func(f tieredmsg.Findings) bool { return f.UnreadHeartbeat == "" })
+}
+
+// awaitFindings waits until the findings of each broker pass a check.
+func (m *tiering) awaitFindings(what string, ok func(tieredmsg.Findings) bool) {
+	for _, n := range m.brokers {
+		m.until(what, func() bool { return ok(m.findings(n)) })
+	}
+}
+
+func (m *tiering) takeBucketOver(expired *linkedBatch) {
 	value, err := tiered.Encode(new(tiered.OwnerRecord(m.tier.listed.Ownership().TakenOver())))
 	must(err)
 	m.tier.isCopy = false
 	m.tier.write([][]byte{value})
-	m.until("the deletions after the takeover (T8)", func() bool {
-		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Last <= batches[15].LastOffset() })
+	m.awaitDeleted(expired)
+}
+
+func (m *tiering) awaitDeleted(expired *linkedBatch) {
+	m.until("the deletions that had to wait (T8)", func() bool {
+		return !slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Last <= expired.LastOffset() })
 	})
 }
 

@@ -37,6 +37,7 @@ type remoteTier struct {
 	heartbeats map[kafka.BrokerID]tiered.Heartbeat
 	isCopy     bool // the heartbeats have shown another history, and nobody has taken the bucket over
 	wasCopy    bool
+	garbled    bool            // no heartbeat can be read
 	refused    *tiered.Segment // each request for it fails
 	catalog    [][]byte
 	catalogID  kafka.TopicID
@@ -234,7 +235,12 @@ func (k storeClient) Verify(_ context.Context, s *tiered.Segment) error {
 	return err
 }
 
+var errGarbled = errors.New("the heartbeat is garbled")
+
 func (k storeClient) ReadHeartbeat(_ context.Context, _ string, id kafka.BrokerID) (h tiered.Heartbeat, err error) {
+	if k.garbled {
+		return h, errGarbled
+	}
 	exists := false
 	if err = k.call(func() { h, exists = k.heartbeats[id] }); err == nil && !exists {
 		err = tiered.ErrMissing

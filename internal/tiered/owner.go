@@ -10,8 +10,10 @@ package tiered
 //     true. A broker deletes nothing until it has compared the heartbeats with its metadata.
 //  3. A heartbeat that is false comes from another history. The broker then records in the
 //     catalogue that the cluster is a copy. That lasts when the copy's log outgrows the original's.
-//  4. highwater tiered take-over begins a new term, in which earlier heartbeats don't count. If the
-//     original still runs, it finds that term, and is the copy from then on.
+//  4. The finder may be the original, if its copy has started first. So it leaves a Contest in the
+//     bucket, which makes the other history count as a copy too.
+//  5. highwater tiered take-over begins a new term, in which earlier heartbeats and contests don't
+//     count. If the other cluster still runs, it finds that term, and is the copy from then on.
 //
 // A bucket without heartbeats belongs to the first cluster that writes one, as after an upgrade.
 
@@ -63,6 +65,15 @@ type Heartbeat struct {
 	Registered  kafka.Offset `json:"registered"` // the broker epoch, which is an offset of the metadata log
 	Seen        kafka.Offset `json:"seen"`       // the registration was in force at this offset
 	Appended    int64        `json:"appended"`   // the timestamp of the batch at Seen, or 0
+}
+
+// Contest stands for a broker's id in the Heartbeat that records a contest. Only its Term counts.
+const Contest = kafka.NoBroker
+
+// Contests reports whether a verdict calls for a Contest. A history that has found a later term has
+// lost the bucket to a takeover, and one that was a copy before has had its turn.
+func (o Ownership) Contests(verdict Ownership) bool {
+	return !o.Copy && verdict.Copy && verdict.Term == o.Term
 }
 
 // Contradicts reports whether a stored heartbeat comes from another history. own describes the same

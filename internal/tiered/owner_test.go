@@ -42,3 +42,16 @@ func TestOnlyTakeoverEndsCopy(t *testing.T) {
 	f(Ownership{1, true}, Ownership{1, true})
 	f(Ownership{1, false}, Ownership{1, true})
 }
+
+func TestContests(t *testing.T) {
+	f := func(what string, recorded, verdict Ownership, want bool) {
+		t.Helper()
+		if got := recorded.Contests(verdict); got != want {
+			t.Errorf("%s: %v", what, got)
+		}
+	}
+	f("the owner", Ownership{1, false}, Ownership{1, false}, false)
+	f("another history of its term", Ownership{1, false}, Ownership{1, true}, true)
+	f("another cluster's takeover", Ownership{1, false}, Ownership{2, true}, false)
+	f("the check after that", Ownership{2, true}, Ownership{2, true}, false)
+}

@@ -28,11 +28,11 @@ func (t *tieredTool) takeOver() error {
 		t.Env.Println("No broker has found that this cluster is a copy, so it owns its bucket. Nothing was changed.")
 		return nil
 	}
-	t.Env.Println("This cluster is a copy, or has gone back in time. It deletes nothing in its bucket.")
+	t.Env.Println("This cluster is a copy, has a copy, or has gone back in time. It deletes nothing in its bucket.")
 	if n := t.WithoutEntry(); n > 0 {
 		t.Env.Printf("The bucket has %s that this cluster doesn't list. They stay, and highwater tiered diverged saves their records.\n", tool.Many(n, "segment"))
 	}
-	t.Env.Println("Plan: take the bucket over. The brokers then delete the objects of expired records and deleted topics, even if the original needs them.")
+	t.Env.Println("Plan: take the bucket over. The brokers then delete the objects of expired records and deleted topics, even if another cluster needs them.")
 	if err := t.confirm(); err != nil {
 		return err
 	}

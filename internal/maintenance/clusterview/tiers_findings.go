@@ -2,6 +2,7 @@ package clusterview
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -23,8 +24,11 @@ func (v *View) remoteNotices() (all notices) {
 	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.Uncompared }), "Empty partitions that take no writes, because the store doesn't say whether it has records of them",
 		"A write might reuse their offsets. Repair the store, or the permission to list the bucket; highwater config check --remote FILE names the fault.")
 	all.add(v.withFinding(func(f tieredmsg.Findings) bool { return f.Copy }), "Tiered partitions whose bucket has another history of this cluster",
-		"This cluster is a copy, or has gone back to snapshots or to a metadata backup, so it deletes no objects. Save the other history's records with "+tieredCommand("diverged")+". "+
-			"If no other cluster needs the objects, run "+tieredCommand("take-over")+".")
+		"This cluster is a copy, has a copy, or has gone back to snapshots or to a metadata backup, so it deletes no objects. Save the other history's records with "+tieredCommand("diverged")+". "+
+			"Then run "+tieredCommand("take-over")+" in the one cluster that stays. The other loses the objects that this deletes.")
+	all.add(v.unreadHeartbeats(), "Brokers that delete no remote objects, because they can't read a heartbeat in the store",
+		"The bucket grows meanwhile. Repair the store, or the permission to read that object. "+
+			"If the object is damaged, and no other copy of this cluster uses the bucket, delete it. The deletions then resume by themselves.")
 	all.add(v.withoutCatalog(), "Tiered partitions whose part of "+catalogTopic+" can't be read",
 		"Their uploads and their retention wait, and a broker that restarts neither serves their remote records nor takes their writes. Bring that part back first; the brokers' logs name it. "+
 			"If its disks or records are lost, run "+tieredCommand("rebuild")+".")
@@ -56,6 +60,22 @@ func (v *View) remoteNotices() (all notices) {
 		"If a broker has a new disk, first try to mount the old one again. "+
 			"An unclean election looks only at the replicas, and the store may have more records. If all replicas have lost their logs, don't elect one: run "+tieredCommand("resume")+".")
 	return all
+}
+
+// unreadHeartbeats names each broker once, with its error.
+func (v *View) unreadHeartbeats() (names []string) {
+	failures := map[kafka.BrokerID]string{}
+	for _, p := range v.Partitions {
+		for _, id := range p.Replicas {
+			if why := v.remoteFindings(p, id).UnreadHeartbeat; why != "" {
+				failures[id] = why
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(failures)) {
+		names = append(names, fmt.Sprintf("broker %d (%s)", id, failures[id]))
+	}
+	return names
 }
 
 // endings says what the end of tiering waits for.

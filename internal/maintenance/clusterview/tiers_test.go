@@ -84,6 +84,7 @@ func TestRemoteFindings(t *testing.T) {
 	f(tieredmsg.Findings{NoCatalog: true}, "can't be read", "a-0")
 	f(tieredmsg.Findings{Uncompared: true}, "doesn't say whether", "a-0")
 	f(tieredmsg.Findings{Copy: true}, "another history", "a-0")
+	f(tieredmsg.Findings{UnreadHeartbeat: "read k: denied"}, "read a heartbeat", "broker 1 (read k: denied)")
 	f(tieredmsg.Findings{Unlisted: offsets}, "doesn't list", replica)
 	f(tieredmsg.Findings{OnlyLocal: offsets}, "still has", replica)
 	f(tieredmsg.Findings{Missing: offsets}, "neither", replica)

@@ -11,6 +11,7 @@ func TestFormats(t *testing.T) {
 	pin.Check(t, pin.Formats{
 		"heartbeat":             pin.JSON[tiered.Heartbeat](),
 		"key of a heartbeat":    pin.Text(New(nil, Options{Prefix: "p/"}).heartbeatKey("a/b", 1)),
+		"key of a contest":      pin.Text(New(nil, Options{Prefix: "p/"}).heartbeatKey("a/b", tiered.Contest)),
 		"manifest":              pin.JSON[manifest](),
 		"segment in a manifest": pin.JSON[description](),
 		"custom metadata": pin.Codec[custom]{

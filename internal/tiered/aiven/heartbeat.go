@@ -17,7 +17,11 @@ const heartbeatDir = "highwater-owner/"
 const maxHeartbeatSize = 64 << 10
 
 func (s *Store) heartbeatKey(cluster string, broker kafka.BrokerID) string {
-	return fmt.Sprintf("%s%s%s-%d.json", s.opt.Prefix, heartbeatDir, url.QueryEscape(cluster), broker)
+	name := fmt.Sprint(broker)
+	if broker == tiered.Contest {
+		name = "contest"
+	}
+	return fmt.Sprintf("%s%s%s-%s.json", s.opt.Prefix, heartbeatDir, url.QueryEscape(cluster), name)
 }
 
 // ReadHeartbeat implements tiered.Store.
@@ -26,7 +30,7 @@ func (s *Store) ReadHeartbeat(ctx context.Context, cluster string, broker kafka.
 	b, err := s.bucket.ReadAll(ctx, key, maxHeartbeatSize)
 	if err == nil {
 		if err = json.Unmarshal(b, &h); err != nil {
-			err = fmt.Errorf("%w; delete this object, and its broker writes it again", err)
+			err = fmt.Errorf("%w; delete this object, unless another copy of this cluster uses the bucket", err)
 		}
 	}
 	return h, s.failed("read", key, err)

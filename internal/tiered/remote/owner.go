@@ -25,10 +25,12 @@ type owning struct {
 	renews   bool      // it has written a heartbeat
 	judged   bool      // it has compared the heartbeats of all brokers
 	isCopy   bool
-	failure  error // of the last check
+	contest  *tiered.Heartbeat // it has yet to be written
+	failure  error             // of the last check
+	unread   error             // of the last attempt to read the heartbeats
 }
 
-var errCopy = errors.New("this cluster is a copy, or has gone back to snapshots or to a metadata backup; if no other cluster needs the objects, run highwater tiered take-over")
+var errCopy = errors.New("this cluster is a copy, has a copy, or has gone back to snapshots or to a metadata backup; if no other cluster needs the objects, run highwater tiered take-over")
 
 // mayDelete reports whether the cluster is known to own the bucket. Otherwise it says why not.
 func (m *Manager) mayDelete(p tiered.Partition) bool {
@@ -37,7 +39,7 @@ func (m *Manager) mayDelete(p tiered.Partition) bool {
 	switch {
 	case o.isCopy:
 		o.failure = errCopy
-	case o.judged:
+	case o.judged && o.unread == nil:
 		return true
 	case o.failure == nil: // the first check is under way
 		return false
@@ -80,19 +82,22 @@ func (m *Manager) beginOwnerCheck(s *shard) {
 		if o.isCopy && !before.isCopy {
 			m.o.Warn("deleting nothing in remote storage, because the bucket has another history of this cluster", "error", errCopy)
 		}
-		if o.judged != before.judged || o.isCopy != before.isCopy {
+		if o.judged != before.judged || o.isCopy != before.isCopy || (o.unread == nil && before.unread != nil) {
 			m.Wake()
 		}
 	})
 }
 
-// checkOwner applies the rules 1 to 3, and updates o as far as it gets.
+// checkOwner applies the rules 1 to 4, and updates o as far as it gets.
 func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	found, err := m.readHeartbeats(ctx, !o.judged)
-	if err == nil {
-		err = s.sync(ctx, 0)
+	if o.unread = err; err != nil {
+		return err
 	}
-	if err != nil {
+	if err := m.awaitHeartbeats(ctx, found); err != nil {
+		return err
+	}
+	if err := s.sync(ctx, 0); err != nil {
 		return err
 	}
 	var recorded tiered.Ownership
@@ -103,17 +108,26 @@ func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 			verdict = tiered.Ownership{Term: max(verdict.Term, h.Term), Copy: true}
 		}
 	}
+	if recorded.Contests(verdict) {
+		o.contest = &tiered.Heartbeat{Term: verdict.Term}
+	}
+	if contest, ok := found[tiered.Contest]; ok && contest.Term >= verdict.Term {
+		verdict, o.contest = tiered.Ownership{Term: contest.Term, Copy: true}, nil
+	}
 	o.judged, o.isCopy = true, verdict.Copy
+	// The contest comes first, because a restart after the record would forget it. A copy that may
+	// not write to the bucket still needs the record.
+	uncontested := m.writeContest(ctx, o, verdict)
 	if verdict != recorded {
 		r := tiered.OwnerRecord(verdict)
 		_, err := s.write(ctx, r, r.State)
 		o.judged = err == nil // or the next check would read only this broker's heartbeat, and forget
-		return err
+		return errors.Join(err, uncontested)
 	}
 	// The registration of a fenced broker may just be being replaced.
 	b := image.Broker(m.o.ID)
 	if verdict.Copy || m.o.NeverDeletes || b == nil || b.Fenced {
-		return nil
+		return uncontested
 	}
 	h := heartbeatOf(image, b, verdict)
 	h.Appended = m.o.MetadataTime(h.Seen)
@@ -122,24 +136,46 @@ func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	return err
 }
 
-// readHeartbeats reads this broker's heartbeat, or those of all. It returns with newer metadata.
-func (m *Manager) readHeartbeats(ctx context.Context, all bool) (map[kafka.BrokerID]tiered.Heartbeat, error) {
-	found, newest := map[kafka.BrokerID]tiered.Heartbeat{}, kafka.NoOffset
-	for b := range m.o.Replicas().Image().Brokers() {
-		if !all && b.ID != m.o.ID {
-			continue
+// writeContest writes o.contest, unless a takeover has ended it. A broker that never deletes lays
+// no claim to the bucket.
+func (m *Manager) writeContest(ctx context.Context, o *owning, verdict tiered.Ownership) error {
+	if o.contest != nil && o.contest.Term == verdict.Term && !m.o.NeverDeletes {
+		if err := m.o.Store.WriteHeartbeat(ctx, m.o.Cluster(), tiered.Contest, *o.contest); err != nil {
+			return err
 		}
-		switch h, err := m.o.Store.ReadHeartbeat(ctx, m.o.Cluster(), b.ID); {
+	}
+	o.contest = nil
+	return nil
+}
+
+// readHeartbeats reads the contest, and this broker's heartbeat or those of all.
+func (m *Manager) readHeartbeats(ctx context.Context, all bool) (map[kafka.BrokerID]tiered.Heartbeat, error) {
+	ids := []kafka.BrokerID{tiered.Contest}
+	for b := range m.o.Replicas().Image().Brokers() {
+		if all || b.ID == m.o.ID {
+			ids = append(ids, b.ID)
+		}
+	}
+	found := map[kafka.BrokerID]tiered.Heartbeat{}
+	for _, id := range ids {
+		switch h, err := m.o.Store.ReadHeartbeat(ctx, m.o.Cluster(), id); {
 		case err == nil:
-			found[b.ID], newest = h, max(newest, h.Seen)
+			found[id] = h
 		case !errors.Is(err, tiered.ErrMissing):
 			return nil, err
 		}
 	}
-	if newest > m.o.Replicas().Image().Provenance().Offset {
-		return found, m.o.AwaitMetadata(ctx)
-	}
 	return found, nil
+}
+
+// awaitHeartbeats returns with metadata that is newer than the heartbeats.
+func (m *Manager) awaitHeartbeats(ctx context.Context, found map[kafka.BrokerID]tiered.Heartbeat) error {
+	for _, h := range found { // any order
+		if h.Seen > m.o.Replicas().Image().Provenance().Offset {
+			return m.o.AwaitMetadata(ctx)
+		}
+	}
+	return nil
 }
 
 func heartbeatOf(image *metadata.Image, b *metadata.Broker, o tiered.Ownership) tiered.Heartbeat {

@@ -170,6 +170,9 @@ func (m *Manager) roundFindings(r *replica.Replica) tieredmsg.Findings {
 		}
 		f.Ahead, f.EmptyButStored = t.heldLocked()
 		f.Uncompared, f.Copy = t.uncomparedLocked(), m.owning.isCopy
+		if err := m.owning.unread; err != nil {
+			f.UnreadHeartbeat = err.Error()
+		}
 		if failure := t.prefixFailure; m.o.Now().Sub(failure.at).Abs() < keepTime {
 			f.CannotFollow = failure.text
 		}

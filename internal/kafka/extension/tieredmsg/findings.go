@@ -28,6 +28,8 @@ type Findings struct {
 	Uncompared bool `json:"uncompared,omitempty"`
 	// Copy is set if the cluster deletes nothing, because the bucket has another history of it.
 	Copy bool `json:"copy,omitempty"`
+	// UnreadHeartbeat is the error of reading a heartbeat, without which the broker deletes nothing.
+	UnreadHeartbeat string `json:"unreadHeartbeat,omitempty"`
 	// CannotFollow is the error that keeps a follower from going on after the remote records.
 	CannotFollow string `json:"cannotFollow,omitempty"`
 	// When tiering is off, the leader names the replicas for which the objects stay, and where the
@@ -41,7 +43,7 @@ type Findings struct {
 // Any reports whether anything is wrong.
 func (f *Findings) Any() bool {
 	ending := len(f.Awaited)+len(f.NotCopiedBack) > 0
-	return ending || f.Copy || f.Uncompared || f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
+	return ending || f.Copy || f.Uncompared || f.NoCatalog || f.EmptyButStored || f.CannotFollow != "" || f.UnreadHeartbeat != "" || len(f.Ahead)+len(f.Unlisted)+len(f.Diverged)+len(f.OnlyLocal)+len(f.Missing)+len(f.Unverified) > 0
 }
 
 // Ranges are ascending ranges of offsets.
