@@ -130,7 +130,7 @@ tiered rebuild @main --config {DIR}/tiered.properties --yes --own-prefix --topic
 tiered resume @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg --offsets all --leader-epoch 0 --leave-groups => can't go on yet
 tiered diverged @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg --save {DIR}/diverged --release --leave-groups => keeps no records
 tiered adopt @empty --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --leave-out AAAAAAAAAAAAAAAAAAAAAg --topic-id {CLICKS} --partitions 1 --replication-factor 1 --leader-epoch 0:0 => Nothing was changed (--dry-run)
-tiered take-over @main --config {DIR}/tiered.properties --yes => it owns its bucket
+tiered take-over @main --config {DIR}/tiered.properties --yes => in the bucket so far
 tiered take-over @main --config {DIR}/tiered.properties --yes --own-prefix --topic clicks --partition 0 --leave-out AAAAAAAAAAAAAAAAAAAAAg => for the whole bucket
 tiered adopt @empty --config {DIR}/tiered.properties --yes --topic clicks --partition 0 => name one whole topic
 

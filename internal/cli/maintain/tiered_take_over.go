@@ -25,7 +25,8 @@ func (t *tieredTool) takeOverCommand() error {
 func (t *tieredTool) takeOver() error {
 	now := t.Catalog.Ownership()
 	if !now.Copy {
-		t.Env.Println("No broker has found that this cluster is a copy, so it owns its bucket. Nothing was changed.")
+		t.Env.Println("No broker has found another history of this cluster in the bucket so far. Nothing was changed.")
+		t.Env.Println("The brokers look after their start, once they reach the store. If highwater doctor reports another history later, run this command again.")
 		return nil
 	}
 	t.Env.Println("This cluster is a copy, has a copy, or has gone back in time. It deletes nothing in its bucket.")
