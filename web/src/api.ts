@@ -29,12 +29,31 @@ export const currentToken = () => localStorage.getItem(tokenKey);
 // Another tab has logged in or out. A key of null means that the whole storage was cleared.
 addEventListener("storage", ({ key }) => (key === tokenKey || key === null) && dispatchEvent(new Event("session")));
 
-class Refusal extends Error {}
+export class Refusal extends Error {}
 class ProxyError extends Error {}
 
+const request = (path: string, init: RequestInit) =>
+  fetch(new URL(`console/api/${path}`, root), { ...init, headers: { "Highwater-Console": currentToken() ?? "none" } });
+
+const quietMs = 5000;
+const probeMs = 10_000;
+
+/** Waits for an answer as long as the server gives other ones. A host that hangs closes no connection. */
+async function unlessSilent<T>(answer: Promise<T>): Promise<T> {
+  let probing = 0;
+  const silence = new Promise<never>((_, reject) => {
+    probing = window.setInterval(() => request("session", { signal: AbortSignal.timeout(probeMs) }).catch(reject), quietMs);
+  });
+  return Promise.race([answer, silence]).finally(() => clearInterval(probing));
+}
+
 async function send(path: string, init: RequestInit = {}): Promise<Response> {
-  const headers = { "Highwater-Console": currentToken() ?? "none" };
-  const response = await fetch(new URL(`console/api/${path}`, root), { ...init, headers });
+  const givenUp = new AbortController();
+  const signal = AbortSignal.any([givenUp.signal, init.signal ?? givenUp.signal]);
+  const response = await unlessSilent(request(path, { ...init, signal })).catch((error) => {
+    givenUp.abort();
+    throw error;
+  });
   if (response.ok) return response;
   if (response.status === needsLogin) dispatchEvent(new Event("session"));
   const fromUs = response.headers.get("Content-Type")?.startsWith("text/plain");
@@ -84,7 +103,8 @@ export interface Watched<T> {
 async function readEvents<T>(path: string, signal: AbortSignal, onEvent: (event: Watched<T>) => void) {
   const reader = (await send(path, { signal })).body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
-  for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
+  const read = () => reader && unlessSilent(reader.read());
+  for (let chunk = await read(); chunk && !chunk.done; chunk = await read()) {
     const events = (rest + chunk.value).split("\n\n");
     rest = events.pop() ?? "";
     for (const text of events.filter((text) => text.startsWith("data: "))) {

@@ -30,6 +30,8 @@ test("Enter forces no unsafe plan, and too few replicas are unsafe", async () =>
   await create("ledger", "--replica-assignment 1:2:3 --config min.insync.replicas=2");
   await page.goto(`${dev.url}topics/ledger`);
   await press(page, "Reassign partition 0");
+  await page.getByLabel("Brokers").fill("a");
+  await see(page, "Enter the ids of brokers");
   await page.getByLabel("Brokers").fill("1");
   await see(page, "fewer copies than min.insync.replicas=2");
   const override = page.getByLabel("Go on, although it is not safe");
@@ -47,6 +49,26 @@ test("Enter forces no unsafe plan, and too few replicas are unsafe", async () =>
   await see(page, "Yes, it is safe to move it to 2.");
   assert.deepEqual(sent, []);
   await press(page, "Cancel");
+});
+
+test("a consent outlasts a changing number of bytes, but no new reason", async () => {
+  await create("growing", "--replica-assignment 1");
+  let reasons = [{ kind: "no-space", text: "broker 2 would receive 100 bytes" }];
+  await page.route("**/ask", (route) =>
+    route.request().postDataJSON().permission ? route.continue() : route.fulfill({ json: { safe: false, reasons, risks: [] } }),
+  );
+  await page.goto(`${dev.url}topics/growing`);
+  await press(page, "Reassign partition 0");
+  const override = page.getByLabel("Go on, although it is not safe");
+  await override.check();
+  reasons = [{ kind: "no-space", text: "broker 2 would receive 200 bytes" }];
+  await see(page, "200 bytes");
+  assert.equal(await override.isChecked(), true);
+  reasons.push({ kind: "offline", text: "growing-0 would go offline" });
+  await see(page, "would go offline");
+  assert.equal(await override.isChecked(), false);
+  await press(page, "Cancel");
+  await page.unroute("**/ask");
 });
 
 test("a move shows its target, and can be cancelled", async () => {
@@ -74,6 +96,9 @@ test("a record goes to its key's partition, with headers and a null value", asyn
   await press(page, "Write a record");
   await page.getByLabel("Key", { exact: true }).fill("ada");
   await page.getByLabel("Null").check();
+  await page.getByLabel("Headers").fill("reason: a");
+  await press(page, "Write");
+  await see(page, 'Write the header "reason: a" as name=text.');
   await page.getByLabel("Headers").fill("reason=a=b");
   await inspect(page, "write");
   await press(page, "Write");
@@ -194,4 +219,16 @@ test("Show reads again", async () => {
   await press(page, "Show");
   await page.locator("body.read-again").waitFor();
   await see(page, "a late job");
+});
+
+test("a page notices that its server hangs", async (t) => {
+  await page.goto(`${dev.url}topics`);
+  await page.getByRole("table").first().waitFor();
+  const signalAll = (signal: NodeJS.Signals) => {
+    dev.child.kill(signal);
+    for (const pid of dev.pids) process.kill(pid, signal);
+  };
+  t.after(() => signalAll("SIGCONT"));
+  signalAll("SIGSTOP");
+  await see(page, "server doesn't answer");
 });

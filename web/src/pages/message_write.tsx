@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { change } from "../api";
+import { change, Refusal } from "../api";
 import { Dialog, Field } from "../dialog";
 
 function headersOf(text: string) {
@@ -8,13 +8,14 @@ function headersOf(text: string) {
     .filter(Boolean)
     .map((line) => {
       const [key, ...value] = line.split("=");
+      if (!key || value.length === 0) throw new Refusal(`Write the header "${line}" as name=text.`);
       return { key, value: value.join("=") };
     });
 }
 
 export function WriteRecord({ topic, onClose }: { topic: string; onClose: () => void }) {
   const [nullValue, setNullValue] = useState(false);
-  const run = (form: FormData) =>
+  const run = async (form: FormData) =>
     change({
       action: "produce",
       topic,

@@ -16,7 +16,7 @@ function judged(label: string, step: object | null, { data: verdict, error }: Ju
     label: force ? `${label} anyway` : label,
     override: force ? `Go on, although it is not ${verdict ? "safe" : "known to be safe"}` : undefined,
     step,
-    plan: verdict?.reasons,
+    plan: verdict?.reasons.map((r) => (r.kind === "no-space" ? r.kind : r.text)), // its bytes change with each write
     disabled: !(verdict || error) || impossible,
     run: () => change({ ...step, force }),
   };
@@ -61,6 +61,7 @@ export function Reassign({ partition: p, move, onClose }: { partition: Partition
       <Field label="Brokers" hint={`Their ids, the preferred leader first. Each new one copies ${copied}. The console sets no throttle.`}>
         <input value={text} onInput={(e) => setText(e.currentTarget.value)} />
       </Field>
+      {!valid && <p class="notice warn">Enter the ids of brokers, such as 1, 2, 3.</p>}
       {step && <Safety step={`move it to ${words.join(", ")}`} judgement={judgement} />}
     </Dialog>
   );
