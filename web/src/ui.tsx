@@ -1,7 +1,7 @@
 // Small parts that several pages share.
 
 import type { ComponentChildren as Children } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { usePoll, useSession, type Watched } from "./api";
 import { many } from "./format";
 import { setParameter } from "./router";
@@ -91,9 +91,22 @@ function Outdated() {
   );
 }
 
+/** Without a majority, the answer takes several timeouts. A page says that it is waiting for it. */
+const usualAnswerMs = 3000;
+
 function OutdatedWithoutMajority() {
+  const [late, setLate] = useState(false);
+  useEffect(() => {
+    const timer = setTimeout(setLate, usualAnswerMs, true);
+    return () => clearTimeout(timer);
+  }, []);
   const { data } = usePoll<{ outdated: boolean; denied: boolean }>("majority", {}, (m) => (m.denied ? 60_000 : 5000));
-  return data?.outdated ? <Outdated /> : null;
+  if (data) return data.outdated ? <Outdated /> : null;
+  return late ? (
+    <p class="outdated" role="status">
+      This page may be outdated. The active controller hasn't answered yet.
+    </p>
+  ) : null;
 }
 
 export function Headline({ tone, text }: { tone: Tone; text: string }) {
