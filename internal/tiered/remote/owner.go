@@ -91,7 +91,8 @@ func (m *Manager) beginOwnerCheck(s *shard) {
 // checkOwner applies the rules 1 to 4, and updates o as far as it gets.
 func (m *Manager) checkOwner(ctx context.Context, s *shard, o *owning) error {
 	found, err := m.readHeartbeats(ctx, !o.judged)
-	if o.unread = err; err != nil {
+	o.unread = err
+	if err != nil {
 		return err
 	}
 	if err := m.awaitHeartbeats(ctx, found); err != nil {

@@ -28,7 +28,7 @@ type Findings struct {
 	Uncompared bool `json:"uncompared,omitempty"`
 	// Copy is set if the cluster deletes nothing, because the bucket has another history of it.
 	Copy bool `json:"copy,omitempty"`
-	// UnreadHeartbeat is the error of reading a heartbeat, without which the broker deletes nothing.
+	// UnreadHeartbeat is the error of reading a heartbeat. The broker deletes nothing meanwhile.
 	UnreadHeartbeat string `json:"unreadHeartbeat,omitempty"`
 	// CannotFollow is the error that keeps a follower from going on after the remote records.
 	CannotFollow string `json:"cannotFollow,omitempty"`
