@@ -199,7 +199,11 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 	awaitUpload(source)
 	source.Run("backup run --once"+store, 0)
 	source.Kill()
-	originals := filesBelow(t, bucket)
+	segments := filepath.Join(bucket, "*", "*", "*") // without the brokers' heartbeats
+	originals, _ := filepath.Glob(segments)
+	if len(originals) == 0 {
+		t.Fatal("the original has no objects")
+	}
 
 	s := startGuarded(t, o, "ann")
 	follow(t, s.Run("backup restore --yes"+store, 0, "become local ones"))
@@ -226,7 +230,7 @@ func TestOriginalKeepsItsTieredObjects(t *testing.T) {
 	s.Await(rebuild, 0, "write these entries", "belongs to another cluster")
 	s.Run("delete-records --offset-json-file "+file(t, `{"version":1,"partitions":[{"topic":"events","partition":0,"offset":-1}]}`), 0)
 	wait.For(t, "only the original's objects", func() error {
-		if left, _ := filepath.Glob(filepath.Join(bucket, "*", "*", "*")); !slices.Equal(left, originals) {
+		if left, _ := filepath.Glob(segments); !slices.Equal(left, originals) {
 			return fmt.Errorf("the bucket has %q, want %q", left, originals)
 		}
 		return nil
