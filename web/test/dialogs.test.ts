@@ -222,8 +222,8 @@ test("Show reads again", async () => {
 });
 
 test("a page notices that its server hangs", async (t) => {
-  await page.goto(`${dev.url}topics`);
-  await page.getByRole("table").first().waitFor();
+  await page.goto(dev.url);
+  await see(page, "in service");
   const signalAll = (signal: NodeJS.Signals) => {
     dev.child.kill(signal);
     for (const pid of dev.pids) process.kill(pid, signal);
