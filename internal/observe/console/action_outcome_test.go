@@ -50,7 +50,8 @@ func connectionTo(t *testing.T, create func() kmsg.Response) *connection {
 					r.ApiKeys = append(r.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MaxVersion: 3})
 				}
 			case *kmsg.CreateTopicsResponse:
-				if resp = create(); resp == nil {
+				resp = create()
+				if resp == nil {
 					return
 				}
 			}
