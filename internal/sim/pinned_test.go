@@ -42,7 +42,7 @@ func countedSeeds() []countedSeed {
 		{run: operated(erasingEitherWay), seed: 53, meets: deletedRecordsBack},
 		{run: operated(nil), seed: 1798701475, meets: unreachedNeeded},
 
-		{run: tieredLoss, seed: 229, meets: searchMeetsLoss},
+		{run: tieredLoss, seed: 82, meets: searchMeetsLoss},
 
 		{run: togetherSteadily, seed: 1831000396, meets: unwritableAgain},
 		{run: togetherPlainly, seed: 1808900177, meets: preferredTooEarly},

@@ -36,7 +36,7 @@ func TestSafety(t *testing.T) {
 		fail := func(problem string) {
 			t.Fatalf("seed %d, %s: %s\nbefore %+v\nafter  %+v\n%+v", seed, name, problem, before, s.describe(), verdict)
 		}
-		fine := completed && s.majority() && len(s.hurt) == 0
+		fine := completed && s.majority() && len(s.hurt) == 0 && !s.keepsTooFewCopies(before)
 		if verdict.Safe && !fine {
 			fail("a wrong yes")
 		}
@@ -198,6 +198,15 @@ func (s *stage) step(c *safety.Cluster) (name string, v safety.Verdict, complete
 		completed = completed && !p.Reassigning() && slices.Equal(p.Replicas, m.Replicas)
 	}
 	return name, v, completed
+}
+
+// keepsTooFewCopies reports whether a step has lowered a partition's number of replicas below its
+// min.insync.replicas. No probe shows that, because writes go on.
+func (s *stage) keepsTooFewCopies(before *safety.Cluster) bool {
+	return slices.ContainsFunc(before.Partitions, func(was safety.Partition) bool {
+		n := len(s.partition(was.ID.Topic).Replicas)
+		return n < was.MinISR && n < len(was.Target()) && n < len(was.Replicas)-len(was.Adding)
+	})
 }
 
 func (s *stage) describe() *safety.Cluster {
