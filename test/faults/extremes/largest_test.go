@@ -75,6 +75,8 @@ var givesUp = map[string]need{
 	"controller.quorum.retry.backoff.ms": otherNodes, "replica.fetch.backoff.ms": otherNodes,
 
 	"highwater.log.dir.reserve.bytes": writes,
+
+	"highwater.topic.rules.min.replicas": writes, "highwater.topic.rules.min.insync.replicas": writes, // no topic can be created
 }
 
 // amounts returns the keys of a table that have a time, a size or a count, and an effect.
