@@ -129,38 +129,22 @@ func TestOpeningPages(t *testing.T) {
 	}
 }
 
-// TestGuidesStandAlone tests that a task needs no page for contributors, and that the cases for
-// older releases stand where an operator reads about upgrades.
+// TestGuidesStandAlone tests that users need no page for contributors. The binary has none of them.
 func TestGuidesStandAlone(t *testing.T) {
-	mayLink := regexp.MustCompile(`^docs/(reference/|concepts/performance|move/(differences|compatibility)|start/limits)`)
-	mayNameRelease := regexp.MustCompile(`(grade|performance|performance-methods|reference/agents)\.md$`)
-	release := regexp.MustCompile(`(^|[^.\d])0\.[1-9]\.0\b`)
 	for name, text := range pages(t) {
-		if !isForUsers(name) {
-			continue
-		}
-		if strings.Contains(text, "/contributors/") && !mayLink.MatchString(name) {
+		if isForUsers(name) && strings.Contains(text, "/contributors/") {
 			t.Errorf("%s links to a page for contributors; bring the sentence over", name)
-		}
-		if release.MatchString(text) && !mayNameRelease.MatchString(name) {
-			t.Errorf("%s names a release; move that case to docs/operations/maintenance/upgrade.md", name)
 		}
 	}
 }
 
-// TestUpgradeMentionsOlderReleases tests that no link into the upgrade's steps leads past the
-// pointer for older releases, whose nodes can't share a cluster with this one.
-func TestUpgradeMentionsOlderReleases(t *testing.T) {
-	all := pages(t)
-	_, first, _ := strings.Cut(all["docs/operations/maintenance/upgrade.md"], "\n## 1. ")
-	first, _, _ = strings.Cut(first, "\n## ")
-	if !strings.Contains(first, "(#from-a-release-before-") {
-		t.Error("step 1 of the upgrade must link to the section for older releases")
-	}
-	toStep := regexp.MustCompile(`upgrade\.md#(\d+)-`)
-	for name, text := range all {
-		if m := toStep.FindStringSubmatch(text); m != nil && m[1] != "1" {
-			t.Errorf("%s enters an upgrade at step %s; link to step 1 first", name, m[1])
+// TestNoDiary tests that pages describe today's product. Only stored formats keep their history.
+func TestNoDiary(t *testing.T) {
+	mayNameRelease := regexp.MustCompile(`^CHANGELOG\.md$|^docs/contributors/(format/|releasing\.md$)|(^|/)testdata/`)
+	release := regexp.MustCompile(`(^|[^.\d])0\.[1-9]\.0\b`)
+	for name, text := range pages(t) {
+		if release.MatchString(text) && !mayNameRelease.MatchString(name) {
+			t.Errorf("%s names a release; move that case to CHANGELOG.md", name)
 		}
 	}
 }
