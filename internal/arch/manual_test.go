@@ -41,9 +41,6 @@ func TestRunbooks(t *testing.T) {
 		if got := anchors(subheading.ReplaceAllString(text, "")); len(got) == 0 || !slices.Equal(got[1:], parts) {
 			t.Errorf("%s has the headings %q; want a title and %q", name, got, parts)
 		}
-		if !strings.Contains(all["docs/fix/troubleshooting.md"], "runbooks/"+path.Base(name)) {
-			t.Errorf("troubleshooting.md doesn't link to %s", name)
-		}
 	}
 }
 

@@ -195,7 +195,7 @@ func (w *controllerWatch) adviceLocked(s raft.Status) string {
 		}
 		return fmt.Sprintf(", and this controller waits for the voters %v, because they may have metadata that the empty ones lack: start them. "+
 			"If the cluster is new, or they are permanently lost, restart only the empty controllers, with highwater.quorum.await.all.voters.ms=0 for that start. "+
-			"%s. See highwater docs reference/quorum", awaited, own)
+			"%s. See highwater docs runbooks/quorum-lost", awaited, own)
 	case addressesInLog && w.hasMoved(self):
 		return ", and this voter's address has changed: voters look for each other at the addresses in the metadata log (" + voterAddresses(s.Voters) + "), and only an active controller can change those. " +
 			"Start a majority at these addresses, and then move one voter at a time. If they are gone for good, see highwater help quorum-recover"

@@ -18,7 +18,29 @@ const about = `Writes one archive about a node for a bug report, without secrets
 
   highwater bundle server.properties
 
-Run it on the node's machine. It also works if the node or the cluster is down, and says what it has left out.
+Run it on the node's machine, as a user who may read the node's files. Only that user can read the archive.
+It also works if the node or the cluster is down, and says what it has left out. If the node is down or is only
+a controller, name another broker with --bootstrap-server.
+
+The archive has at most 32 MB of each file:
+  version.txt, system.txt  the build, kernel, memory, mounts and limits of the cgroup
+  server.properties        the configuration, without comments
+  logs/                    the last 4 MB of highwater.server.log.file, of kafkaServer.out in $LOG_DIR or logs, and of --log
+  disks.txt, files.txt     free space, and a listing of the data directories
+  checkpoints.txt          the small files with offsets, epochs and ids
+  node/                    health, metrics, and profiles of goroutines and the heap, which have none of the memory's content.
+                           This needs highwater.http.listener. With highwater.http.open, there are only metrics.
+  cluster/                 doctor's answer, the quorum, features, brokers, topics, reassignments and dynamic configs
+
+The tool copies neither key stores nor the environment. In the configuration, it hides passwords, JAAS entries
+and the values of unknown keys. In all text, it hides the secrets of the configuration and of --command-config,
+also those from config providers, and what looks like a secret: values of names such as password or token,
+users and queries in URLs, bearer tokens and private keys.
+
+Look through the archive before you share it. The names of hosts, users, topics and groups are not hidden.
+Nor is any other secret in a file that you add with --log. A password that is a common word of Kafka, or a name
+in the archive, is hidden only where it stands as a secret. If it is a word that only the logs use, a reader
+may guess it from the gaps.
 `
 
 // Tool is highwater bundle.

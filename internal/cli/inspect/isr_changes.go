@@ -23,7 +23,8 @@ It shows the topics that the user may describe.
   highwater isr-changes --bootstrap-server HOST:PORT
 
 With --bootstrap-controller, or if the broker runs Kafka, it reads the metadata log from the controllers.
-It then needs access to their listener, and the permission ClusterAction.
+It then needs access to their listener, and the permission ClusterAction, because that log has credentials.
+If that listener has other security settings than the brokers', give them with --command-config.
 `
 
 const isrPollInterval = 100 * time.Millisecond

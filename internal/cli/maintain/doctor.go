@@ -86,7 +86,7 @@ var stateKinds = map[clusterview.State]string{
 }
 
 const noQuorumAdvice = "Start a majority of the controllers, if fewer run. A controller that has lost metadata doesn't vote until the others have elected a leader. If too few controllers still have their metadata to form a majority, see highwater help quorum-recover.\n" +
-	"If a majority runs, but one of them has a new disk, the election waits for all the others. If those are lost for good, restart only the empty controllers, with highwater.quorum.await.all.voters.ms=0. Read highwater docs reference/quorum first."
+	"If a majority runs, but one of them has a new disk, the election waits for all the others. If those are lost for good, restart only the empty controllers, with highwater.quorum.await.all.voters.ms=0. Read highwater docs runbooks/quorum-lost first."
 
 // RunDoctor implements highwater doctor.
 func RunDoctor(e *tool.Env) int { return runMaintenance(e, doctorCommand) }

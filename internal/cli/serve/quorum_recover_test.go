@@ -10,11 +10,12 @@ import (
 
 // The tool and its page must both put the election before the start of empty brokers.
 func TestStepsAfterQuorumRecover(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/quorum-recovery.md")
+	page, err := os.ReadFile("../../../docs/fix/quorum-loss.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, rest := range map[string]string{"tool": afterQuorumRecover, "page": string(page)} {
+	_, section, _ := strings.Cut(string(page), "\n## With controllers of Apache Kafka\n")
+	for name, rest := range map[string]string{"tool": afterQuorumRecover, "page": section} {
 		for _, step := range []string{
 			"only the brokers that still have their data",
 			"process.roles=controller",

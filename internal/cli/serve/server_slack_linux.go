@@ -19,7 +19,7 @@ import (
 const timerSlack, defaultSlack = 250 * time.Microsecond, 50 * time.Microsecond
 
 // relaxTimers sets the timer slack of all threads, unless the node was started with another one
-// than the default. Later threads inherit it.
+// than the default, as with systemd's TimerSlackNSec=49us. Later threads inherit it.
 func relaxTimers() {
 	if currentSlack() == defaultSlack {
 		// It fails in a build with cgo, which then only needs more CPU time.

@@ -5,7 +5,8 @@ package controller
 //
 // A replica is complete if it is in the ISR or the ELR. It is intact if it is complete, and its
 // broker has reported neither missing nor damaged records. That takes a report from the broker's
-// current process to this controller. The rules:
+// current process to this controller. After a restart, a replica that was damaged counts as damaged
+// until a scan finds otherwise. Kafka's brokers report no damage. The rules:
 //
 //  1. While fewer than min.insync.replicas intact replicas stay, no complete one is removed. That
 //     includes a damaged one, because its damage may lie elsewhere.

@@ -6,7 +6,7 @@
 //  2. A key for threads wins as far as the memory allows. Otherwise there is a Shortfall.
 //  3. Any other budget is a fraction of the memory, but enough to work on a small machine.
 //
-// The package is pure. docs/reference/budgets.md lists all budgets.
+// The package is pure. README.md lists all budgets.
 package budget
 
 import (

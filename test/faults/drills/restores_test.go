@@ -62,7 +62,7 @@ func snapshotsSecondsApart(c *cluster) {
 }
 
 // A topic is created between the controller's snapshot and the broker's. Kafka drops it in silence.
-// Highwater's operator follows "Go on without the changes" in docs/reference/restored-nodes.md.
+// Highwater's operator follows "Go on without the changes" in docs/fix/restore-volumes.md.
 func snapshotWithNewerTopic(c *cluster) {
 	c.create("orders", "1").write(10)
 	c.awaitMetadata(1)

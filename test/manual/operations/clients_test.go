@@ -121,5 +121,5 @@ func TestOverload(t *testing.T) {
 	page := c.page("runbooks/overloaded")
 	page.Await("doctor", fails, shows(`wait for the CPU \(`), vary(`\d+ now`), shows("lists all.:\n +shop"), vary(`[\d.]+ ([kM]?B|requests)/s`))
 	stop()
-	page.Await("doctor")
+	c.awaitHealth()
 }

@@ -41,7 +41,7 @@ func TestFullDisk(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	c.check(client.Flush(ctx))
-	page.Await("doctor")
+	c.awaitHealth()
 	page.Once("retention.ms=86400000")
 }
 
@@ -59,5 +59,5 @@ func TestSlowDisk(t *testing.T) {
 		c.write("orders", 0, 10, 11)
 		page.Await("doctor", fails, shows("slow or full"))
 	}()
-	page.Await("doctor")
+	c.awaitHealth()
 }

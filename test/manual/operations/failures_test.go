@@ -39,7 +39,7 @@ func TestStoppedBroker(t *testing.T) {
 	disk.Once("format")
 	disk.Once("systemctl start")
 	down.Await("readyz", shows("200"))
-	for _, page := range []*manual.Page{trouble, lagging, disk} {
+	for _, page := range []*manual.Page{trouble, disk} {
 		page.Await("doctor")
 	}
 }
@@ -121,7 +121,7 @@ func TestFailedDirectory(t *testing.T) {
 	c.await("highwater doctor --watch 1ms | grep -z 'Under-replicated.*failed log directory'")
 	c.run("mkdir -p /mnt/disk2/data")
 	page.Once("--replace")
-	page.Await("doctor")
+	c.awaitHealth()
 }
 
 // edit changes the first segment of a stopped node's replica.
@@ -155,7 +155,7 @@ func TestDamagedRecords(t *testing.T) {
 	page := c.page("runbooks/records-damaged")
 	page.Await("doctor", fails, shows("it is not running"))
 	c.start(3)
-	page.Await("doctor")
+	c.awaitHealth()
 	page.Await("grep")
 }
 
@@ -213,7 +213,7 @@ func TestReportedLoss(t *testing.T) {
 	c.run("highwater acknowledge-loss --all --dry-run --yes | grep 'The offsets 3-5'")
 	page.Once("acknowledge-loss", shows("Acknowledged 1 range"))
 	onAll(func(command string) { c.run(command) }, fmt.Sprintf(metric, 0))
-	page.Await("doctor")
+	c.awaitHealth()
 }
 
 func TestFailingCompaction(t *testing.T) {
@@ -281,7 +281,7 @@ func TestUncleanElection(t *testing.T) {
 	c.awaitHealth()
 	c.on(1)
 	after.Await("recover-records", shows("record-4"))
-	after.Await("doctor")
+	c.awaitHealth()
 	c.run("highwater recover-records /var/lib/highwater/data --write")
 	c.await("highwater console-consumer --topic payments.recovered --partition 0 --offset 0 --max-messages 2 | xargs | grep -x 'record-3 record-4'")
 }

@@ -75,7 +75,7 @@ func TestStoppedQuorum(t *testing.T) {
 	page.Once("systemctl start")
 	c.start(103)
 	page.Await("--status", vary(`: \d+$`))
-	page.Await("doctor")
+	c.awaitHealth()
 }
 
 func TestLostQuorum(t *testing.T) {
