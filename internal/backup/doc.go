@@ -2,5 +2,5 @@
 // the world. It is pure.
 //
 // Package capture copies a cluster, and completes points. Package archive stores, reads and expires
-// them. Start with point.go. docs/contributors/internals/backup.md has the reasons.
+// them. Start with point.go. internal/backup/capture/README.md has the reasons.
 package backup

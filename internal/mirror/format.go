@@ -16,7 +16,7 @@ import (
 )
 
 // HeaderKey is the key of the record header that has our additions.
-// docs/contributors/internals/mirror.md describes all formats.
+// README.md describes all formats.
 const HeaderKey = extension.MirrorHeader
 
 // Record is a record of an internal topic. Extra is the value of the header HeaderKey, or nil.

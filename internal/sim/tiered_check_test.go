@@ -1,6 +1,6 @@
 package sim
 
-// The invariants are in docs/contributors/internals/tiered-storage.md.
+// The invariants are in internal/tiered/README.md.
 
 import (
 	"bytes"

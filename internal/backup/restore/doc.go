@@ -5,5 +5,5 @@
 // goroutines and its clock are those of a backup.Runtime.
 //
 // Start with restore.go. Package standby has the cluster's decisions, and
-// docs/contributors/internals/backup-restore.md the reasons.
+// README.md the reasons.
 package restore

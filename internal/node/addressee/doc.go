@@ -3,5 +3,5 @@
 // request's sender tries again.
 //
 // A request belongs here only if it may be repeated at a new leader. The reasons are in
-// docs/contributors/internals/silent-peers.md. The package is pure.
+// README.md. The package is pure.
 package addressee

@@ -1,6 +1,6 @@
 package repair
 
-// The first row that applies to a range gives its verdict. docs/contributors/internals/repair.md
+// The first row that applies to a range gives its verdict. README.md
 // has the same table.
 //
 //	   evidence                                                                    verdict

@@ -3,7 +3,7 @@ package dirhealth
 import "time"
 
 // This table has the time after which each reaction to a directory begins. The values are guesses,
-// unless they name a source. A test compares them with docs/contributors/internals/disks.md.
+// unless they name a source. A test compares them with README.md.
 const (
 	// PostponeWorkAfter is how long metadata, ticks and followers' fetches wait for a replica's
 	// lock, which an append holds for as long as the disk takes.

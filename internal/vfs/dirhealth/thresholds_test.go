@@ -22,7 +22,7 @@ func TestManualHasTheThresholds(t *testing.T) {
 		"TellDoctorAfter":        TellDoctorAfter,
 		"StuckAfter":             StuckAfter,
 	}
-	page, err := os.ReadFile("../../../docs/contributors/internals/disks.md")
+	page, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
