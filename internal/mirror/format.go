@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
-// HeaderKey is the key of the record header that has our additions.
-// README.md describes all formats.
+// HeaderKey is the key of the record header that has our additions. README.md describes all
+// formats.
 const HeaderKey = extension.MirrorHeader
 
 // Record is a record of an internal topic. Extra is the value of the header HeaderKey, or nil.

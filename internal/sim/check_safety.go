@@ -2,7 +2,8 @@ package sim
 
 // Most final checks need a healed cluster. The ones in this file hold at any moment, so a run gets
 // them even if it is abandoned, or doesn't heal:
-//   - Some replica, or remote storage, has each committed record that must be kept (D1).
+//   - Some replica, or remote storage, has each committed record that must be kept (D1). Files
+//     that were set aside don't count.
 //   - A replica without a fault has no wrong record (D2), and shows no deleted or aborted one (R3).
 //   - No record is committed twice (E1).
 //   - The committed markers agree with what the producers were told (T1, T2, T4).

@@ -8,20 +8,46 @@ import "slices"
 // Excuse is why a run is held to less than all invariants.
 type Excuse string
 
+// These runs have harmed a record, and end when the harm shows. A waiver names the offsets at which
+// invariants may break. A violation at any other place fails the run.
 const (
-	bothCopiesTaken  Excuse = "a failed disk and a lost file have taken both copies of a committed record"
-	noEligibleCopy   Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
+	// The spared replica is out of sync. The waiver covers the committed offsets from the first one
+	// that no disk has.
+	bothCopiesTaken Excuse = "a failed disk and a lost file have taken both copies of a committed record"
+
+	// The last leader has lost its unsynced end with its directory. Kafka loses those records too.
+	// The waiver covers that end, also in a coordinator's log.
+	noEligibleCopy Excuse = "a failed directory and a crash have left no eligible replica, and another copy was away"
+
+	// The only copy may also be in a removed file. The records may have been acknowledged. There is
+	// no waiver, and the run ends at once.
 	committedNowhere Excuse = "the high watermark has passed records whose only copy is damaged"
-	unwitnessedFlip  Excuse = "an offset or an epoch has flipped, and a second fault has taken the header index or the batch before"
 
-	uncommittedLost  Excuse = "the only copy of uncommitted records is damaged"
-	lastLeaderLost   Excuse = "the last leader has no log after its directory failed, and no other replica is eligible"
+	// A flipped bit moves a batch within a gap or raises its epoch, and rot, a removal or a full
+	// disk takes the header index. Or a batch without an entry of its own moves within a gap, and
+	// the batch right before it is damaged. The waiver covers the batch's old and new offsets.
+	unwitnessedFlip Excuse = "an offset or an epoch has flipped, and a second fault has taken the header index or the batch before"
+)
+
+// These runs are abandoned, because they would wait for a person whom the simulator doesn't play.
+const (
+	uncommittedLost Excuse = "the only copy of uncommitted records is damaged"
+	noSource        Excuse = "every replica in sync of a compacted log is damaged, and no other can catch up"
+	createdAgain    Excuse = "a late request has created the deleted topic again"
+	noCompleteCopy  Excuse = "no copy of a deleted topic is known to be complete"
+
+	// Its disk was replaced, or its directory failed before it had a log.
+	lastLeaderLost Excuse = "the last leader has no log after its directory failed, and no other replica is eligible"
+
+	// The same in a durable topic, after a full disk has kept a broker from vouching for its logs.
 	unvouchedAndLost Excuse = "after a crash with a full disk no other replica is eligible, and the last leader has no log"
-	noSource         Excuse = "every replica in sync of a compacted log is damaged, and no other can catch up"
-	deletedAndLost   Excuse = "deleted records were lost"
-	createdAgain     Excuse = "a late request has created the deleted topic again"
-	noCompleteCopy   Excuse = "no copy of a deleted topic is known to be complete"
 
+	// A crash has undone the deletion on the leader. That deletion had not been answered.
+	deletedAndLost Excuse = "deleted records were lost"
+)
+
+// These runs go on, and get all final checks of the records. operator.go has the operator's steps.
+const (
 	healedByOperator Excuse = "it has healed only with an operator"
 	unsyncedGap      Excuse = "an only replica has gone on after a gap in its unsynced records"
 )

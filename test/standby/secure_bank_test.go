@@ -21,6 +21,11 @@ import (
 // TestBankOverTLS promotes ten times under the applications of TestBank. They, and the link, use
 // TLS with client certificates. The ledgers must have each transfer once, and everything that a
 // reader has got before a cut must stay at its offset.
+//
+// Each time, the links to the primary's two brokers fail one after the other, the primary is
+// killed, the standby is promoted, and the old primary rejoins. The applications are never
+// restarted. Each balance must follow from the one before, and the share group must get every
+// transfer.
 func TestBankOverTLS(t *testing.T) {
 	onlyInCampaign(t)
 	ca := tlstest.Authority(t, "authority")

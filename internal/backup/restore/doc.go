@@ -4,6 +4,5 @@
 // is left. So a restore may be interrupted or repeated at any time, or run twice at once. Its
 // goroutines and its clock are those of a backup.Runtime.
 //
-// Start with restore.go. Package standby has the cluster's decisions, and
-// README.md the reasons.
+// Start with restore.go. Package standby has the cluster's decisions, and README.md the reasons.
 package restore

@@ -11,6 +11,5 @@
 //
 // All times are in milliseconds, by the clocks of the source. Start with cut.go for the result,
 // find.go for the search, and review.go for the verdict on one transaction.
-// live.go has the search of a backup, whose source still answers.
-// README.md has the reasons.
+// live.go has the search of a backup, whose source still answers. README.md has the reasons.
 package cut

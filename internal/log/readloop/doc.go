@@ -6,6 +6,5 @@
 // that gate. Reading ahead only takes turns that nobody waits for.
 //
 // Each piece under way has a goroutine, so there are no more of them than turns. Scheduler.Wait
-// waits for them. Start reading at scheduler.go; README.md has the
-// reasons.
+// waits for them. Start reading at scheduler.go; README.md has the reasons.
 package readloop

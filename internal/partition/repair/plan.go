@@ -1,7 +1,6 @@
 package repair
 
-// The first row that applies to a range gives its verdict. README.md
-// has the same table.
+// The first row that applies to a range gives its verdict. README.md explains the terms.
 //
 //	   evidence                                                                    verdict
 //	1  Others have the very batches.                                               Patch
