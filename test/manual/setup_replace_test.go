@@ -84,10 +84,8 @@ func TestUpgradeGuide(t *testing.T) {
 	s.sh.Must(t, Block(t, path, "cat > upgrade-node"))
 	page.Once("roll", anyNode)
 	page.Await("doctor")
-	page.Done()
 
-	page = s.sh.Open(t, "docs/operations/maintenance/downgrade.md")
-	page.Await("doctor")
+	page = page.Section("Go back") // TestBackupGuides runs step 6
 	s.sh.Must(t, "ln -sf "+released+" highwater.deb")
 	page.Once("roll", anyNode)
 	page.Done()

@@ -129,7 +129,7 @@ func (w *world) upgrade(until float64) {
 	w.backup.restart()
 }
 
-// downgrade follows docs/operations/maintenance/downgrade.md.
+// downgrade follows "Go back" in docs/operations/maintenance/upgrade.md.
 func (w *world) downgrade(until float64) {
 	w.install(w.releases.Older, w.sites, until)
 	w.releases.Install(w.releases.Older)
