@@ -125,7 +125,7 @@ func changeReadings(c overload.Changes) []reading {
 func modelled(o *options, out io.Writer) (*report, error) {
 	todo := slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return !chosen(o.only, s.name) })
 	if len(todo) == 0 {
-		return nil, fmt.Errorf("-only %s names no scenario; docs/reference/performance-methods.md lists them", o.only)
+		return nil, fmt.Errorf("-only %s names no scenario; test/perf/README.md lists them", o.only)
 	}
 	contenders, err := o.isolatedContenders(out)
 	if err != nil {

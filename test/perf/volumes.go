@@ -57,7 +57,7 @@ func volumeLoads(only string) (loads []app) {
 func onVolumes(o *options, out io.Writer) (*report, error) {
 	loads := volumeLoads(o.only)
 	if len(loads) == 0 || o.slower < 1 || o.slower > 1000 {
-		return nil, errors.New("-only must name a load, and -slower be from 1 to 1000; see docs/reference/performance-methods.md")
+		return nil, errors.New("-only must name a load, and -slower be from 1 to 1000; see test/perf/README.md")
 	}
 	contenders, err := o.isolatedContenders(out)
 	if err != nil {
