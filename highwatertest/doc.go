@@ -26,4 +26,14 @@
 //
 // The nodes never wait for the disk, because their files don't outlive the process: their
 // highwater.unsynced.topics is ".*". [Durable] changes that.
+//
+// # Limits
+//
+//   - [Cluster.Kill] loses no records that the node has written, and leaves its files in order. It
+//     doesn't simulate a loss of power.
+//   - A cluster keeps its size.
+//   - The nodes share the test's process. A check for leaked goroutines must run after the cluster
+//     is closed.
+//   - A cluster takes its ports from 12000 to 32000, in blocks. One machine can have about 300
+//     clusters at a time.
 package highwatertest

@@ -5,7 +5,16 @@ package api
 // end, after the quota has admitted them and the server has found memory for them.
 //
 // Kafka converts while it sends, so it must guess the size first and pad the rest. Here a response
-// has only complete messages, and is kept small instead.
+// has only complete messages, and is kept small instead. Conversions have their own memory, and at
+// most half of the processors. As that memory runs short, responses get smaller.
+//
+// These details differ from Kafka 3.9 too:
+//
+//   - A refused partition has an empty set of records, where Kafka can send null.
+//   - Transaction markers are skipped, however many follow each other. Kafka sends an incomplete
+//     message if a fetch finds nothing else.
+//   - A fetch that gets no message waits like one at the end of the log, if the next batch is above
+//     its limit, or if only up to 8 KB of markers in one segment follow. Kafka answers at once.
 
 import (
 	"bytes"

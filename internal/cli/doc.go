@@ -17,7 +17,7 @@
 // These packages don't import each other, except that maintain uses admin, and dev uses serve. They
 // share package tool, which says what a tool is, and package client. To add a tool, write one file
 // named after it in the package that fits, and add one line to tools.go. If it connects to a
-// cluster, give its options the marks of tool/line.go.
+// cluster, give its options the marks of tool/line.go. README.md lists what the tools refuse.
 //
 // Main's only goroutine waits for a signal. Package-level variables must be cheap to initialize, in
 // all these packages, because each tool should start in a few milliseconds.

@@ -278,7 +278,7 @@ func (d *partitions) awaitHealing() *recordViolation {
 
 // lostLastLeader returns the topics in which a partition waits for a last leader without a log. Its
 // disk was replaced, or its directory failed before it had one. That needs an operator; see
-// docs/concepts/failures.md.
+// test/faults/drills/README.md.
 func (d *partitions) lostLastLeader() (topics []string) {
 	n := d.c.nodes[len(d.c.nodes)-1]
 	for t := range d.newest.Topics() {

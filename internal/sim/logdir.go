@@ -474,7 +474,7 @@ func (n *raftNode) reread(f file) file {
 }
 
 // repaired checks at the end of a run that all replicas are whole (R1). It returns false if the run
-// has ended in a state that needs an operator; see docs/concepts/failures.md.
+// has ended in a state that needs an operator; see test/faults/drills/README.md.
 func (d *partitions) repaired() bool {
 	if d.losesFiles() {
 		d.checkHealed()

@@ -1,8 +1,8 @@
 package sim
 
 // After some faults, a partition waits for a person, because any automatic step could lose records.
-// This file follows docs/concepts/failures.md in those states, and in no others. The partition
-// must then heal with all its records.
+// This file follows test/faults/drills/README.md in those states, and in no others. The
+// partition must then heal with all its records.
 
 import (
 	"errors"

@@ -6,7 +6,7 @@ import "testing"
 
 func TestSearchTheManual(t *testing.T) {
 	t.Parallel()
-	page := NewShell(t).Open(t, "docs/start/read-the-manual.md")
+	page := NewShell(t).Open(t, "docs/start/install.md").Section("The manual")
 	page.Once("docs disk full")
 	page.Once("#symptom")
 	page.Done()

@@ -22,6 +22,7 @@ const aboutApply = `Makes topics, users, ACLs and quotas match files with Strimz
 
 A PATH is a file, a directory, or - for standard input. The command shows the difference, and asks before it
 changes anything. You can interrupt it and repeat it.
+The exit status is 0 if the cluster matches the files, 1 if something differs and stays so, and 2 after an error.
 `
 
 // planFailed names the tool whose options the planner's errors may recommend.
@@ -102,11 +103,11 @@ func (a *applier) parseOptions() (err error) {
 	yes := a.Flag("yes", "Don't ask for confirmation.")
 	force := a.Flag("force", "Also do what deletes records: prune a topic, shorten a retention, turn on compaction. It doesn't permit an unsafe move of replicas.")
 	dry := a.Flag("dry-run", "Show the difference and change nothing. The status is 0 if nothing differs, 1 if something does, and 2 after an error.")
-	prune := a.Value("prune", "prefix", "Remove the topics and users that begin with this prefix and are in no file. Can be repeated.")
+	prune := a.Value("prune", "prefix", "Remove the topics and users that begin with this prefix and are in no file. For users, it also matches after CN=. Can be repeated.")
 	secrets := a.Value("secrets", "directory", "Where the passwords are: in USER/password, or in NAME/KEY of a secretKeyRef.")
 	update := a.Flag("update-passwords", "Also set the passwords of the users that have one.")
 	nodeUser := a.Value("node-user", "name", "The user as which the nodes log in, if they use SCRAM. It keeps its password, and others may lose theirs. Can be repeated.")
-	cluster := a.Value("strimzi-cluster", "name", "Skip the resources whose label strimzi.io/cluster has another name.")
+	cluster := a.Value("strimzi-cluster", "name", "Skip the resources whose label strimzi.io/cluster has another name. Without it, two different names are an error.")
 	throttle := a.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives new replicas.")
 	a.JSONFlag("Print the difference and the result as one JSON object, at the end. The text goes to standard error.")
 	if err := a.parse(aboutApply); err != nil {

@@ -14,6 +14,7 @@ const about = `Searches the manual of this release, or prints one of its pages.
   highwater docs "reset offsets"       lists the pages that match the words best
   highwater docs runbooks/disk-full    prints a page; add #HEADING for one section
 
+Write a heading in lower case, with hyphens for spaces. The links in a printed page are such names.
 It also takes the path or the URL of a page from a message or an alert. The exit status is 1 if nothing is found.`
 
 // listed pages fit on a screen.

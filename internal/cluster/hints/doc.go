@@ -9,5 +9,5 @@
 //
 // The active controller writes a Note to the metadata log. Each broker reads it as a Verdict, and
 // keeps a Connection for each client of a known Library. Start reading at Connection.
-// docs/contributors/internals/client-hints.md has the reasons.
+// README.md has the reasons.
 package hints

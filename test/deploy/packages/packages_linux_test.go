@@ -165,7 +165,7 @@ func TestDebianPackage(t *testing.T) {
 	as := append([]string{"--reuid=" + user, "--regid=" + user, "--clear-groups"}, strings.Fields(command)...)
 	stop := m.start("setpriv", as...)
 	sh := &manual.Shell{Exec: func(command string) (string, int) { return m.run("", "sh", "-c", command+" 2>&1"), 0 }}
-	page := sh.Open(t, "docs/start/install.md")
+	page := sh.Open(t, "docs/start/install.md").Section("Debian and Ubuntu")
 	page.Once("--create")
 	page.Once("producer")
 	page.Once("consumer", manual.Shows("(?m)^Hello$"))

@@ -19,7 +19,7 @@ import (
 
 // remedy allows commands in one recovery. Highwater's operator runs only those that it advises.
 type remedy struct {
-	guard string // why Highwater may wait where Kafka goes on; see docs/move/differences.md
+	guard string // why Highwater may wait where Kafka goes on; see README.md
 	kafka string // the command without which Kafka doesn't go on either
 	// readersWait is set if the guard stops readers, while writes go on.
 	readersWait bool

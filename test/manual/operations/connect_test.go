@@ -3,6 +3,7 @@
 package operations
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/test/manual"
@@ -20,11 +21,20 @@ func TestConnectGuide(t *testing.T) {
 	page.Once("--create", shows("^Using cluster "+east))
 	p.sh.Prelude += "HIGHWATER_COMMAND_CONFIG=missing" // other servers don't get the file
 	page.Once("cluster-id", shows(west))
+	page.Done()
+
+	// A standby redirects a change to its primary, unless the file has the client id of the warning.
 	p.sh.Prelude = manual.Block(t, path, "export")
 	p.run("highwater standby follow --bootstrap-server west:9092 --source east:9092 --yes")
 	p.awaitCopy("west")
-	page.Once("--alter", shows("^Using cluster "+east))
-	page.Once("echo")
-	page.Once("--alter", shows("^Using cluster "+west))
-	page.Done()
+	changes := func(id string) {
+		t.Helper()
+		out := p.run("HIGHWATER_BOOTSTRAP_SERVER=west:9092 highwater configs --alter --broker-defaults --add-config log.cleaner.threads=2")
+		if !strings.HasPrefix(out, "Using cluster "+id) || !strings.Contains(out, "Completed updating") {
+			t.Errorf("want a change of the cluster %s, got %q", id, out)
+		}
+	}
+	changes(east)
+	p.run("echo client.id=highwater-local >> admin.properties")
+	changes(west)
 }

@@ -14,9 +14,7 @@ func TestLag(t *testing.T) {
 
 	page := c.page("runbooks/consumer-lag", vary(` on(, and client .*")?;`), times, trend)
 	page.Await("lag", shows("no-members"))
-	page.Once("console-consumer")
-	page.Once("--to-offset")
-	c.run(consume + "29")
+	c.run(consume + "30")
 	page.Await("lag", shows("Nothing waits"))
 
 	c.write("orders", 0, 40, 100)
