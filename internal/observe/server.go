@@ -22,7 +22,8 @@ import (
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
-// The limits are guesses that leave room for several scrapers and probes.
+// The limits are guesses that leave room for several scrapers and probes. While other requests
+// wait, a client loses its connection if it takes more than 2 s to send or read the next 32 KB.
 const (
 	maxConnections = 128
 	maxWorking     = 4 // requests that read the state of all partitions

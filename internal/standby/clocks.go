@@ -12,6 +12,10 @@ import (
 
 // A cut compares times in the source's records with the times of fetches. So a standby reads the
 // clocks of the source's brokers, and doesn't rely on its own being right.
+//
+// So the clocks of the two clusters may differ, except just after a change of roles. If the new
+// primary's are a minute behind, a promotion within that minute also takes back commits from before
+// the change.
 
 // ClockSkew says how far a clock is ahead of this broker's, in milliseconds. A round trip lies
 // between its two ends.

@@ -9,6 +9,10 @@ package standby
 //  3. A promotion reduces the list to the deletions before the cut, and its receipt names the rest.
 //     A switch takes them all.
 //  4. Each leader of the new primary applies the list, also that of a topic which is restored.
+//
+// The source answers a deletion without waiting for its standby, which stores it within about ten
+// seconds, or when it loses the source. If the partition's leader crashes before that, and the
+// source is lost too, the records return without being named.
 
 import (
 	"cmp"

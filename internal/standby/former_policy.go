@@ -2,6 +2,11 @@ package standby
 
 // A former primary may have compacted a topic after the fork, and changed its policy since. A
 // replica that has only copied that compaction can't tell. So the primary notes such changes.
+//
+// If a topic is no longer compacted, but may have been after the fork or in the day before it, a
+// rejoin saves its partitions whole, and copies them again. For a partition that was offline or out
+// of sync during the promotion, any earlier time counts. This assumes that all brokers' files have
+// had the same log.cleanup.policy all along.
 
 import (
 	"math"

@@ -9,6 +9,13 @@ import (
 )
 
 // This file has steps 3 and 5 of a planned switch; see next.go.
+//
+// Two limits of a switch concern clients:
+//   - A client that misses a switch knows only the old primary's brokers. If these then lose their
+//     link to the new primary, they send Java 4.4 back to its bootstrap.servers. Older Java clients
+//     and librdkafka wait for metadata.recovery.rebootstrap.trigger.ms, or for the link.
+//   - If the old primary is promoted again within heartbeat.interval.ms of a switch, Kafka Streams
+//     can shut down with a MissingSourceTopicException, and must be started again.
 
 // NeedsPeerReports reports whether the next step needs the peer's reports.
 func (v *View) NeedsPeerReports() bool {

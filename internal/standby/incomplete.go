@@ -10,6 +10,11 @@ package standby
 //
 // The last two vanish as the log grows or its leader stops, and the first with the source. So they
 // are written down, the first before the partition is created.
+//
+// That has two limits. Writing a sign down takes a few seconds. If the copy's leader crashes
+// meanwhile, and the source is lost too, a promotion may not need --force. And a standby may not
+// notice that the only replica of a copy has come back from an older image of its disk. In both
+// cases the receipt shows that partition's loss as unknown, and records of any age may be missing.
 
 import (
 	"slices"

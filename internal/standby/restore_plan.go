@@ -15,6 +15,20 @@ import (
 	"github.com/highwater/highwater/internal/metadata/undelete"
 )
 
+// Apart from excluded topics, a restore only adds or overwrites metadata. Besides:
+//   - The cluster's id must differ from the original's. Otherwise a node of the original could join
+//     with its old logs.
+//   - The ACLs precede the records, because a client whose id begins with highwater-local can read
+//     a closed cluster. Each broker reports its authorizer's settings and its own logins at the
+//     beginning and at the end.
+//   - A topic gets at most one replica on each broker.
+//   - If a point lacks __consumer_offsets, the tool builds that topic from the point's list of
+//     offsets, with 50 partitions.
+//   - Tiered topics become local topics, without remote.* configs. The original's remote log
+//     metadata is not restored.
+//   - Each log that starts within a batch makes its brokers rewrite their checkpoint files. With
+//     thousands of such logs, that adds minutes.
+
 // defaultCompactionLag is among a point's defaults, but a standby doesn't compare it.
 const defaultCompactionLag = "log.cleaner.min.compaction.lag.ms"
 

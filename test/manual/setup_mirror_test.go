@@ -80,13 +80,11 @@ func TestMirrorGuides(t *testing.T) {
 	page.Once("--from east")
 	page.Once("console-producer")
 	page.Once("console-consumer", Shows("Again"))
-	page.Once("--from west")
-	page.Done()
+	r.sh.Must(t, "highwater mirror switch mm2.properties --from west --to east --group billing --yes | grep 'will read 0 records twice'")
 
 	repeatUntilOK(t, r.sh, "highwater get-offsets --bootstrap-server west-1:9092 --topic east.checkpoints.internal | grep ':0:[1-9]'")
 	repeatUntilOK(t, r.sh, "highwater consumer-groups --bootstrap-server west-1:9092 --delete --group billing") // as without the drill
 	r.Kill(r.east)
-	page = r.sh.Open(t, "docs/operations/mirror/region-lost.md")
 	page.Once("--source-lost", Shows("east.orders-0"), Vary(` \d( records?)?\b`)) // depends on the last checkpoint
 	page.Done()
 }
@@ -108,14 +106,14 @@ func TestMirrorRunbooks(t *testing.T) {
 	r.sh.Must(t, `echo '{"version":1,"partitions":[{"topic":"orders","partition":0,"offset":20}]}' > delete.json
 		highwater delete-records --bootstrap-server east-1:9092 --offset-json-file delete.json`)
 	r.Start(r.mirror)
-	r.awaitCopying(behind)
 	behind.Done()
+	repeatUntilOK(t, r.sh, "highwater mirror status mm2.properties")
 
 	awaitLogOf(t, r.mirror, "gap in the")
 	r.sh.Must(t, writeCommand("mirrorMaker.out", r.mirror.Output()+"\n"))
 	page := r.sh.Open(t, "docs/runbooks/mirror-gap.md")
 	page.Once("grep")
-	r.awaitCopying(page)
+	repeatUntilOK(t, r.sh, "highwater mirror status mm2.properties")
 	page.Done()
 
 	r.sh.Must(t, read+" --max-messages 20")

@@ -24,7 +24,8 @@ const about = `Backs up a cluster of Highwater or Kafka, and restores it as it w
   highwater backup expire  --store URL --keep 7d                      remove old points
   highwater backup upgrade --store URL                                give a store of release 0.5.0 the new format
 
-A URL is file:///DIRECTORY or s3://BUCKET/PREFIX. highwater backup COMMAND --help shows the options.`
+A URL is file:///DIRECTORY or s3://BUCKET/PREFIX. highwater backup COMMAND --help shows the options.
+Durations have the units ms, s, min, h, d, w and y. An option with an empty value is an error.`
 
 // command is what all commands share.
 type command struct {

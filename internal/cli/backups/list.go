@@ -21,6 +21,10 @@ const aboutList = `Shows the newest points of a store, and what the last of them
   highwater backup list --store s3://backups/east --at "2h ago" --limit 1 --verbose
   highwater backup list --store s3://backups/east --all --json
 
+The JSON has the points, oldest first, the number of older ones that are not shown, and the time of the oldest.
+A point has everything that was committed by "began", and nothing from after "time". "whole" is false if partitions are
+behind, or topics are missing. If a point has "error", it can't be read, and only its "id" and "time" are valid.
+
 Times are in UTC. The exit status is 1 if a point can't be read, and 2 for another error or a store without points.
 `
 

@@ -23,7 +23,7 @@ var errNoPoint = errors.New("the store has no point yet; highwater backup run co
 func newPointChoice(c *command) *pointChoice {
 	return &pointChoice{
 		c:  c,
-		at: c.Value("at", "time", "Take the last point at or before this time, such as "+timeExamples+". The default is the newest point."),
+		at: c.Value("at", "time", "Take the last point at or before this time, such as "+timeExamples+". It needs a zone, unless this machine's is UTC. The default is the newest point."),
 		id: c.Value("point", "id", "Take the point with this id."),
 	}
 }

@@ -21,7 +21,7 @@ With --topic it produces one topic's committed records to a new topic of a runni
   highwater backup restore --store s3://backups/east --bootstrap-server east:9092 --topic orders --as orders-restored
 
 It shows its plan, and asks. It can be repeated after an interruption; with --topic, add --resume and --point.
-The exit status is 1 for a refusal, and 2 for an error.
+The exit status is 1 for a refusal, or if the cluster has already been restored to another point, and 2 for an error.
 `
 
 // restoring is a restore whose point is chosen and printed. From command it has ctx, runtime,
@@ -84,7 +84,7 @@ func restoreCommand(c *command) error {
 func (r *restoring) readOptions() error {
 	topic := r.Value("topic", "name", "Restore only this topic, into a running cluster.")
 	as := r.Value("as", "name", "The name of the restored topic. It must be free. The default is the old name.")
-	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost.")
+	exclude := r.Value("exclude-topics", "name|regex,…", "Restore the cluster without these topics, for example if their objects are lost. Internal topics can't be left out.")
 	dropped := r.Flag("dropped", "With --topic: restore the records that the point names in its lacks forked and deleted.")
 	skipLost := r.Flag("skip-lost", "Leave out the records whose objects are missing or damaged, and name their offsets.")
 	resume := r.Flag("resume", "With --topic and --point: go on in the topic that an interrupted restore of the same point has left.")

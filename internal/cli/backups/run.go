@@ -28,7 +28,13 @@ const aboutRun = `Copies a cluster of Highwater or Kafka to a store, and complet
   highwater backup run --store s3://backups/east --bootstrap-server east:9092 --encryption-key-file backup.key --metrics-listener :9406
 
 It only reads from the cluster, and deletes nothing in the store. Without --once it runs until it gets SIGTERM or SIGINT.
-With --once the exit status is 1 if partitions are behind, or if an entry of --topics matches nothing. It is 2 for an error.
+Its client id is highwater-backup by default. It aims at less than 256 MB of memory, unless GOMEMLIMIT sets another aim.
+
+The options for topics can be repeated, and an exclusion wins. An expression must match the whole name: write 'orders-.*',
+not orders-*. New topics that match are copied too. If --topics matches no topic at all, that is an error.
+
+With --once or --dry-run the exit status is 1 if partitions are behind, or if an entry of --topics or --progress-topics
+matches nothing. It is 2 for an error, also if a check of the objects fails after the point is stored.
 `
 
 // running is highwater backup run.
@@ -107,16 +113,16 @@ func (r *running) checkCluster(store archive.Options) error {
 
 func (r *running) readOptions() error {
 	once := r.Flag("once", "Complete one point with everything that is committed now, and end.")
-	strict := r.Flag("strict", "With --once: end with status 1 if the point lacks anything but the topics that were left out.")
+	strict := r.Flag("strict", "With --once: end with status 1 if the point lacks anything but the topics that were left out. The point is stored all the same.")
 	interval := r.Value("interval", "duration", "The time between two points.").Default("1min")
 	include := r.Value("topics", "name|regex,…", "Copy only these topics. Groups and transactions are always copied.")
 	exclude := r.Value("exclude-topics", "name|regex,…", "Leave these topics out.")
 	progress := r.Value("progress-topics", "name|regex,…", "Topics in which applications note their progress. In a point they are never ahead of other topics. Compacted topics needn't be named.")
 	throttle := r.addThrottle()
-	full := r.Flag("full", "Copy everything again, and use no older object. Use it once after verify has found damage.")
-	check := r.Value("check-every", "duration", "Read all objects through this often, and copy the damaged ones again. 0s turns it off. The default is 7d, and 0s with --once.")
-	listener := r.Value("metrics-listener", "[host]:port", "Serve /metrics and /livez over HTTP, without a password.")
-	dryRun := r.addDryRun("Show what a point would have and lack, and write nothing.")
+	full := r.Flag("full", "Copy everything again, and use no older object. Use it once after verify has found damage. In a service's options it applies at each start.")
+	check := r.Value("check-every", "duration", "Read all objects through this often, and copy the damaged ones again. The reads are spread over half of that time, except with --once. 0s turns it off. The default is 7d, and 0s with --once.")
+	listener := r.Value("metrics-listener", "[host]:port", "Serve /metrics and /livez over HTTP, without TLS or a password.")
+	dryRun := r.addDryRun("Show what a point would have and lack, and write nothing. It doesn't find out whether the store allows writes.")
 	r.repeatable = []*tool.Option{include, exclude, progress}
 	if err := r.parse(aboutRun); err != nil {
 		return err

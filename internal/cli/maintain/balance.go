@@ -19,6 +19,7 @@ With --replication-factor, it changes the number of replicas of some topics inst
   highwater balance --bootstrap-server HOST:PORT --topic TOPIC --replication-factor N
 
 It shows its plan and asks before it changes anything. You can interrupt it and repeat it.
+If the copies stand still, it says what doctor finds on their brokers. The exit status is 1 for a refusal, and 2 for an error.
 `
 
 // balancer implements highwater balance.

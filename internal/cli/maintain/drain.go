@@ -24,6 +24,7 @@ const aboutDrain = `Moves all leaders and replicas away from brokers, and cordon
   highwater drain BROKER… --bootstrap-server HOST:PORT --undo
 
 It shows its plan and asks before it changes anything. You can interrupt it and repeat it.
+If the copies stand still, it says what doctor finds on their brokers. The exit status is 1 for a refusal, and 2 for an error.
 `
 
 const (

@@ -36,6 +36,7 @@ const aboutRoll = `Restarts one node after another, and waits each time until al
   highwater roll [NODE…] --bootstrap-server HOST:PORT ` + restartExample + `
 
 Without NODE, it restarts all brokers and voters, the active controller last. It shows its plan and asks first.
+The exit status is 1 for a refusal, and 2 for an error.
 `
 
 // roller implements `roll`.

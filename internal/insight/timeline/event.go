@@ -83,7 +83,7 @@ const (
 	Producer      Kind = "producer"
 )
 
-// Action says what has happened. docs/reference/changes.md describes each.
+// Action says what has happened. docs/reference/logs.md describes each.
 type Action string
 
 // The actions that come from the metadata log.

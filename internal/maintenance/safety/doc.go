@@ -13,4 +13,10 @@
 // decide whether a controller may give up its damaged metadata.
 //
 // The package is pure and doesn't modify its arguments. Start reading at steps.go.
+//
+// A voter that advertises a wrong address can still be in sync, because it connects to the active
+// controller itself, but it can't take part in an election. So the active controller tries each
+// voter's address, and stopping it gets a no unless a majority is reachable without it. An active
+// controller of Kafka tries no addresses, and a restarted voter reports a new address only after
+// two seconds.
 package safety

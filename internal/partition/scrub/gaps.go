@@ -88,7 +88,7 @@ func (r *Repairer) probeGap(l *storage.Log, gap repair.Span) (decided bool) {
 		l.Health().Reclaim(gap)
 	} else if err == nil {
 		r.o.Log.Info("the primary has records in a gap of this replica, but they don't fill it; readers skip the gap after a switch", "partition", l.Partition(),
-			"offsets", text(gap), "fix", "see highwater docs reference/standby")
+			"offsets", text(gap), "fix", "see highwater docs operations/standby/watch")
 	}
 	return err == nil
 }

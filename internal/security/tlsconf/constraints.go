@@ -15,6 +15,25 @@ package tlsconf
 //     constraint that package x509 would refuse, because that must not be accepted unchecked.
 //     They also do if it has Windows' constraints. No peer can send such an intermediate, so the
 //     trust store is the only place where they can bind.
+//
+// So each type of constraint binds these names:
+//   - Directory names: the subject, the subjects of the authorities below, and alternative names of
+//     this type.
+//   - DNS names: DNS names, and the host that a client connects to. Without DNS names, also a
+//     common name that could be a host. admin could, but Jane Doe, svc_orders and a number below
+//     2³² could not.
+//   - IP addresses: IP addresses. Without any, also a common name that is an address.
+//   - Email addresses: email addresses. Without any alternative name, also those in the subject.
+//   - URIs: URIs.
+//   - Other types, such as UPNs: a certificate with a name of that type is refused.
+//
+// Windows writes two forms that Go can't parse. In a trust store, @example.com counts as the email
+// constraint example.com, and an empty IP constraint as all addresses. As in Java, the empty one is
+// refused in a critical extension.
+//
+// Two things below an intermediate are refused although Java lets them pass: a server whose host
+// the authority is barred from, however the certificate writes it, as in CN=*.example.com; and an
+// excluded subject in another string type, such as TeletexString.
 
 import (
 	"bytes"

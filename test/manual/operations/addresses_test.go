@@ -53,7 +53,7 @@ func TestMovedVoters(t *testing.T) {
 		}
 		c.await(fmt.Sprintf("%s | grep c%d.example.com:9095", voterPorts, id-100))
 	}
-	page.Await("doctor")
+	c.await("highwater doctor")
 }
 
 func TestMovedVotersWithoutOldAddresses(t *testing.T) {

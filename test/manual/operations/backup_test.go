@@ -65,7 +65,7 @@ func TestBackupGuides(t *testing.T) {
 	page = p.backupPage("operations/backup/expire")
 	page.Once("--dry-run")
 	page.Once("expire", shows("Removed 1 point"))
-	page.Once("verify")
+	p.run("highwater backup verify $STORE")
 
 	page = p.backupPage("operations/maintenance/upgrade").Section("6. Upgrade MirrorMaker and backups")
 	page.Once("backup upgrade")
@@ -162,5 +162,5 @@ func TestBackupRunbook(t *testing.T) {
 	c.start(2)
 	c.awaitHealth()
 	c.run(once)
-	page.Once("list", shows(`-\n$`))
+	c.run("highwater backup list $STORE --limit 1 | tail -n 1 | grep -e '-$'")
 }

@@ -8,9 +8,9 @@ func TestRollingRestart(t *testing.T) {
 	c := withThreeControllers(t)
 	c.fillIn("highwater roll ", "highwater roll --pause 1ms ")
 	page := c.page("operations/maintenance/rolling-restart")
-	page.Await("doctor")
+	c.await("highwater doctor")
 	page.Await("roll", vary(`\b10\d\b`)) // it rightly refuses to begin while a voter is slow
-	page.Await("doctor")
+	c.await("highwater doctor")
 }
 
 func TestAddAndRemoveBroker(t *testing.T) {
@@ -22,7 +22,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page.Once("format")
 	page.Once("systemctl start")
 	c.settle()
-	page.Await("doctor", shows("4 brokers"))
+	c.await("highwater doctor >doctor.out && grep '4 brokers' doctor.out")
 	page.Once("balance")
 	c.settle()
 	page.Await("--describe", shows(`Isr: [\d,]*4`))
@@ -36,7 +36,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page.Await("safe stop")
 	page.Once("systemctl stop")
 	page.Once("unregister")
-	page.Await("doctor", shows("3 brokers"))
+	c.await("highwater doctor >doctor.out && grep '3 brokers' doctor.out")
 	c.start(4)
 	c.settle()
 	page.Once("--undo")
@@ -45,7 +45,7 @@ func TestAddAndRemoveBroker(t *testing.T) {
 	page = c.page("operations/maintenance/balance", sizes)
 	page.Await("--dry-run", shows("Plan"))
 	page.Once("--throttle")
-	page.Await("--dry-run", shows("nothing to do"))
+	c.await("highwater balance --dry-run | grep 'There is nothing to do'")
 
 	c.create("clicks", "1,2")
 	page = c.page("operations/maintenance/replication-factor")

@@ -56,7 +56,6 @@ func TestVoters(t *testing.T) {
 	page.Once("systemctl start")
 	page.Await("describe", shows(`103 .*Observer`))
 	page.Await("add-controller")
-	page.Await("describe", threeVoters)
 	form.Await("describe", threeVoters)
 
 	page = c.page("operations/quorum/remove-controller", replication)
@@ -141,6 +140,6 @@ func TestLostStaticQuorum(t *testing.T) {
 		c.on(id)
 		c.await(addController)
 	}
-	page.Await("doctor")
+	c.await("highwater doctor")
 	c.await("highwater safe stop 1 && highwater get-offsets --topic orders | grep orders:0:10")
 }

@@ -54,7 +54,7 @@ func TestTopAndAcceptedOutage(t *testing.T) {
 	reader.Close()
 	page := c.page("operations/monitoring/top", sizes)
 	page.Await("top", shows(`SIZE\nclicks +1 +[1-9][\d.]* k?B +[1-9]`), shows(`orders +3 +[1-9][\d.]* k?B +0 B`))
-	page.Await("--by size", shows("clicks-0"))
+	c.await("highwater top --by size --broker 2 --limit 1 | grep clicks-0")
 	c.run(`highwater top --json --topic clicks | tr -d ' \n' | grep '"topics":.{"name":"clicks","partitions":1,"in":[1-9]'`)
 
 	const roll = "highwater roll 2 --pause 1ms --lead-after 1ms --restart 'ssh {host} sudo systemctl restart highwater' "
