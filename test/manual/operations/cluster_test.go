@@ -211,7 +211,12 @@ func (c *cluster) serveSystemctl(w http.ResponseWriter, r *http.Request) {
 
 // page opens a page below docs. By its end, the test must have compared all output in it.
 func (c *cluster) page(name string, options ...manual.Option) *manual.Page {
-	page := c.sh.Open(c.t, "docs/"+name+".md", options...)
+	return c.section(name, "", options...)
+}
+
+// section is like page for the part below one heading. Other tests follow the other parts.
+func (c *cluster) section(name, heading string, options ...manual.Option) *manual.Page {
+	page := c.sh.Open(c.t, "docs/"+name+".md", options...).Section(heading)
 	c.t.Cleanup(func() {
 		if !c.t.Failed() {
 			page.Done()

@@ -46,7 +46,7 @@ func TestStoppedBroker(t *testing.T) {
 
 func TestPausedBroker(t *testing.T) {
 	c := started(t, 2)
-	slow := c.sh.Open(t, "docs/operations/monitoring/slow-requests.md").Section("Steps")
+	slow := c.section("operations/monitoring/slow-requests", "Steps")
 	slow.Await("--alter")
 	c.add(3, "highwater.failure.detection.silence.ms=5000")
 	c.createOrders()
@@ -57,7 +57,6 @@ func TestPausedBroker(t *testing.T) {
 	write()
 	c.on(1)
 	slow.Await("grep", shows("waitedFor=replicas"), vary(`=\d+|:\d{5}`))
-	slow.Done()
 	c.on(firstController)
 	c.page("runbooks/node-unreliable").Await("grep", shows("broker_silent"), vary(`brokerEpoch=\d+|witnesses=\[[\d ]+\]`))
 }

@@ -27,11 +27,10 @@ func TestLogs(t *testing.T) {
 	changes.Await("reset-offsets", shows(`old="10"`))
 	changes.Await("refused records", shows("prices-0"))
 
-	requests := c.sh.Open(t, "docs/operations/monitoring/slow-requests.md").Section("Log every request")
+	requests := c.section("operations/monitoring/slow-requests", "Log every request")
 	requests.Once("--add-config")
 	c.write("orders", 0, 10, 11)
 	// A sync that ends at once leaves nothing to wait for.
 	requests.Await("grep", shows("orders-0"), vary(`waitMs=\d+( waitedFor=replicas)?|(Ms|correlation)=\d+|remote=\S+|software=\S+|TopicID:[^,]+`))
 	requests.Once("--delete-config")
-	requests.Done()
 }

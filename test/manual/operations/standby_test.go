@@ -74,14 +74,11 @@ var (
 
 func TestStandbySwitch(t *testing.T) {
 	p := newPair(t, peer.Options{})
-	// test/standby runs the other sections of these two pages.
-	setUp := p.sh.Open(t, "docs/operations/standby/set-up.md", anyLag)
-	setUp.Section("Steps").Once("follow")
-	setUp.Section("Check the result").Await("status", filled)
-	tools := p.sh.Open(t, "docs/operations/standby/applications.md").Section("Admin tools")
+	p.section("operations/standby/set-up", "Steps", anyLag).Once("follow")
+	p.section("operations/standby/set-up", "Check the result", anyLag).Await("status", filled)
+	tools := p.section("operations/standby/applications", "Admin tools")
 	tools.Once("echo")
 	tools.Await("get-offsets", shows("orders:0:3"))
-	tools.Done()
 
 	page := p.guide("watch")
 	page.Await("status", filled)

@@ -43,12 +43,12 @@ func TestTieredDivergedGuide(t *testing.T) {
 	c.start(2)
 	doctorSays("leader lacks.*offsets 15-39")
 
-	page := c.page("operations/tiered-storage/diverged")
+	page := c.section("operations/tiered-storage/recover", "Save diverged records")
 	page.Await("tiered diverged", fails, shows("15-39"))
 	page.Once("--save", shows("Saved"), vary(`epoch-\d+`))
 	page.Once("recover-records", shows("Wrote 25 records"))
 	page.Once("--release", shows("Released 3"))
-	page.Await("tiered diverged", shows("keeps no records"))
+	c.await("highwater tiered diverged --config /etc/highwater/server.properties | grep 'keeps no records'")
 	c.awaitHealth()
 
 	keys := s3.Contents().Keys

@@ -63,7 +63,8 @@ func TestTieredBucketGuide(t *testing.T) {
 	allow(objects, kms)
 	page.Once("config check", fails, shows("s3:ListBucket,"), shows("s3:ListBucketMultipartUploads,"))
 	allow(objects, bucket, kms)
-	if output := page.Once("config check"); strings.Contains(output, "AccessDenied") {
+	output := c.run("highwater config check --remote /etc/highwater/server.properties")
+	if strings.Contains(output, "AccessDenied") || !strings.Contains(output, "An object was written, read and deleted.") {
 		t.Errorf("the guide's policy is incomplete:\n%s", output)
 	}
 	c.check(json.Unmarshal([]byte(manual.Block(t, bucketGuide, "Rules")), new(any)))
@@ -183,5 +184,5 @@ func TestTieredCopyGuide(t *testing.T) {
 	c.check(s3.SetPolicy(strings.Replace(policy, `"s3:DeleteObject",`, "", 1)))
 	page.Once("config check", shows("This node deletes nothing"))
 	c.start(1)
-	page.Once("grep")
+	c.run("grep 'this broker deletes no remote segments' /var/log/highwater/server.log")
 }

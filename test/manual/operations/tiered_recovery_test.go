@@ -38,7 +38,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	}
 
 	loseDisk(1)
-	page := c.page("operations/tiered-storage/rebuild")
+	page := c.section("operations/tiered-storage/recover", "Rebuild the remote log metadata")
 	page.Await("--dry-run", fails, shows("no leader"))
 	page.Await("leader-election", shows("Successfully"))
 	c.settle()
@@ -51,7 +51,7 @@ func TestTieredRecoveryGuides(t *testing.T) {
 	if advice := c.run("highwater doctor --watch 1ms || true"); strings.Contains(advice, "--topic clicks --partition 0") {
 		t.Errorf("doctor advises an empty start:\n%s", advice)
 	}
-	page = c.page("operations/tiered-storage/resume")
+	page = c.section("operations/tiered-storage/recover", "Resume a partition")
 	page.Await("tiered resume", fails, shows("first lost offset is 40"))
 	page.Once("--offsets all", shows("leads"))
 	page.Await("get-offsets", shows(":40"))
@@ -93,7 +93,7 @@ func TestTieredAdoptGuide(t *testing.T) {
 	c.await("highwater topics --list | grep __remote_log_metadata")
 	c.settle()
 	c.on(1)
-	page := c.page("operations/tiered-storage/adopt")
+	page := c.section("operations/tiered-storage/recover", "Adopt a topic")
 	page.Await("tiered rebuild", fails, shows("adopt restores them"), vary(`clicks-\S+:`))
 	page.Once("tiered adopt", shows("Adopted clicks"))
 	page.Await("get-offsets", shows(":41"))
