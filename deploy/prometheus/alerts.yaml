@@ -306,7 +306,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to delete objects, so records outlast their retention."
-          action: "Run highwater config check --remote on that node."
+          action: "Run highwater doctor, and then highwater config check --remote on that node."
           runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/remote-storage.md
 
       - alert: HighwaterRemoteCatalogDamaged

@@ -10,27 +10,27 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// EndAhead returns the end of the uploads that go on after a leader's log, or 0 if there are none.
-// A segment doesn't count if it has a Fork, or if the log has a newer record. Either shows that the
-// partition has already gone on without it.
+// EndAhead returns the end of the uploads that go on after a leader's log, or 0 if there are none,
+// and their highest leader epoch. A segment doesn't count if it has a Fork, or if the log has a
+// newer record. Either shows that the partition has already gone on without it.
 //
 // Until the leader has written, segments of its own epoch and of later ones count too. Restored
 // metadata repeats epochs, so they may be another history's, and would pass for the leader's own.
-func (l *Listing) EndAhead(log History, leader kafka.LeaderEpoch) (end kafka.Offset) {
+func (l *Listing) EndAhead(log History, leader kafka.LeaderEpoch) (end kafka.Offset, epoch kafka.LeaderEpoch) {
 	if l.end <= log.End {
-		return 0
+		return 0, 0
 	}
 	newest, hasRecord := log.At(log.End - 1)
 	if hasRecord && newest >= leader {
-		return 0
+		return 0, 0
 	}
 	for _, s := range l.Segments {
 		undecided := s.State == CopyFinished && !s.Doomed && s.Fork.State == NotForked
 		if undecided && s.Last >= log.End && newest <= s.LastEpoch() {
-			end = max(end, s.Last+1)
+			end, epoch = max(end, s.Last+1), max(epoch, s.LastEpoch())
 		}
 	}
-	return end
+	return end, epoch
 }
 
 // ListedStore is a Store that can look for segments without the catalogue. A Store that wraps

@@ -14,8 +14,8 @@ func TestEndAhead(t *testing.T) {
 		if change != nil {
 			change(s)
 		}
-		if got := nothing.With([]*Segment{s}).EndAhead(log, 5); got != want {
-			t.Errorf("%s: got %d, want %d", name, got, want)
+		if got, epoch := nothing.With([]*Segment{s}).EndAhead(log, 5); got != want || (got > 0 && epoch != s.LastEpoch()) {
+			t.Errorf("%s: got %d in epoch %d, want %d", name, got, epoch, want)
 		}
 	}
 	empty := History{Epochs: []Epoch{{Epoch: 5}}}

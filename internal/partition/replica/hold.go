@@ -8,9 +8,12 @@ package replica
 //     no limit. It needs the catalogue, and for an empty log also the store.
 //  3. An unclean election that somebody has asked for accepts the loss, for that leader. So does
 //     highwater tiered resume.
+//  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
+//     uploads asks for a higher one, as in newer_log.go. Its records would otherwise pass for theirs.
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -18,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata/safeguard"
 	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/partition/candidacy"
+	"github.com/highwater/highwater/internal/partition/replication"
 )
 
 var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its log with remote storage.")
@@ -58,10 +62,44 @@ type holding struct {
 	// Set.changing guards both.
 	inSync   bool
 	inSyncIn kafka.LeaderEpoch
+	// uploadedEpoch is the highest epoch that rule 4 has asked to pass, or 0.
+	uploadedEpoch atomic.Int32
 }
 
 // Hold returns the state of the leader's writes, or nil.
 func (r *Replica) Hold() *Hold { return r.holding.current.Load() }
+
+// PassEpoch applies rule 4 to the leader of a Hold. It asks only once, because Kafka's controllers
+// ignore that. Call it without a lock.
+func (r *Replica) PassEpoch(now time.Time, h *Hold, uploaded kafka.LeaderEpoch) {
+	uploaded = max(uploaded, 1) // 0 means no request
+	isNeeded := func() bool {
+		leads, epoch := r.Leads()
+		return leads && uploaded >= epoch && h == r.Hold() && h.Refuses() && uploaded > r.uploadedEpoch()
+	}
+	if !isNeeded() {
+		return
+	}
+	r.ifNotStalled(func() {
+		r.set.changing.Lock()
+		defer r.set.changing.Unlock()
+		if isNeeded() {
+			_, epoch := r.Leads()
+			r.holding.uploadedEpoch.Store(int32(uploaded))
+			r.Follow(replication.Partition{Leader: kafka.NoBroker, LeaderEpoch: epoch})
+			r.applyAgain(now)
+		}
+	})
+}
+
+func (r *Replica) uploadedEpoch() kafka.LeaderEpoch {
+	return kafka.LeaderEpoch(r.holding.uploadedEpoch.Load())
+}
+
+// isBehindUploads reports whether rule 4 wants a higher epoch than current.
+func (r *Replica) isBehindUploads(current kafka.LeaderEpoch) bool {
+	return r.uploadedEpoch() >= max(current, 1)
+}
 
 // checkHold returns an error if the log must not grow now. It needs no lock.
 func (r *Replica) checkHold() error {
@@ -89,7 +127,7 @@ func (r *Replica) considerHold(image *metadata.Image, p *metadata.Partition) {
 	}
 	h := new(Hold)
 	h.accepted.Store(r.electionAcceptsLoss(image, p))
-	if !r.knownComplete(p) {
+	if !r.knownComplete(p) || r.isBehindUploads(p.LeaderEpoch) {
 		s.inSync = false
 		h.refusal.Store(errComparing)
 	}

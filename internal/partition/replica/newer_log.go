@@ -70,6 +70,9 @@ func (r *Replica) askForEpochLocked(a *after, now time.Time, p replication.Parti
 	inLog, newer := newerEpoch(r.Log(), p.LeaderEpoch)
 	begunHere := r.markedIn.Load() == int32(p.LeaderEpoch)
 	reused := !begunHere && reusesEpoch(r.Log(), p)
+	if r.isBehindUploads(p.LeaderEpoch) {
+		inLog, newer = max(inLog, r.uploadedEpoch()), true
+	}
 	if !newer && !reused {
 		return false
 	}

@@ -126,7 +126,7 @@ func (u *resumption) check(at tieredmsg.ResumePoint, c *storage.Config) error {
 	case p.Leader != kafka.NoBroker && p.Leader != u.opts.ID:
 		return fmt.Errorf("broker %d leads the partition", p.Leader)
 	case at.LastEpoch >= p.LeaderEpoch:
-		return fmt.Errorf("the uploads have leader epoch %d, but the partition is only in epoch %d; they are from a copy of this cluster, or from before its restore; restart the broker that leads it until its epoch is higher", at.LastEpoch, p.LeaderEpoch)
+		return fmt.Errorf("the uploads have leader epoch %d, but the partition is only in epoch %d; its leader asks the controller for a higher one, so try again; with Kafka's controllers, restart that broker until the epoch is higher", at.LastEpoch, p.LeaderEpoch)
 	case u.replica == nil:
 		return nil
 	case hasRecords(u.replica.Log()) && !u.replica.Hold().Refuses():

@@ -53,9 +53,11 @@ func (m *Manager) compareWithCatalog(t *task, h *replica.Hold) bool {
 		m.Wake()
 		return false
 	}
-	m.updateComparison(t, h, func(c *comparison) {
-		c.catalogRead, c.listed, c.end = true, len(k.Segments) > 0, k.EndAhead(k.epochs, epoch)
-	})
+	end, uploadedEpoch := k.EndAhead(k.epochs, epoch)
+	m.updateComparison(t, h, func(c *comparison) { c.catalogRead, c.listed, c.end = true, len(k.Segments) > 0, end })
+	if end > 0 {
+		t.replica.PassEpoch(m.o.Now(), h, uploadedEpoch)
+	}
 	return !h.Refuses()
 }
 

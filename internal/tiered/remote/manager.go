@@ -83,6 +83,8 @@ type Manager struct {
 	tasks  map[*replica.Replica]*task
 	warned map[string]time.Time
 	owning owning
+	// ownerUnreadable is set while the shard with the Ownership keeps failing.
+	ownerUnreadable error
 }
 
 // task is the state of one tiered replica.

@@ -35,10 +35,13 @@ var errCopy = errors.New("this cluster is a copy, has a copy, or has gone back t
 // mayDelete reports whether the cluster is known to own the bucket. Otherwise it says why not.
 func (m *Manager) mayDelete(p tiered.Partition) bool {
 	var o owning
-	m.locked(func() { o = m.owning })
+	var unreadable error
+	m.locked(func() { o, unreadable = m.owning, m.ownerUnreadable })
 	switch {
 	case o.isCopy:
 		o.failure = errCopy
+	case unreadable != nil:
+		o.failure = fmt.Errorf("check whether this cluster owns its bucket: %w", unreadable)
 	case o.judged && o.unread == nil:
 		return true
 	case o.failure == nil: // the first check is under way
@@ -47,6 +50,14 @@ func (m *Manager) mayDelete(p tiered.Partition) bool {
 	m.meters.count(p, DeleteErrors, 1)
 	m.warn("keeping remote segments that are due for deletion", p, o.failure)
 	return false
+}
+
+// noteOwnerShard takes the result of a shard's round. No check begins while the shard with the
+// Ownership can't be read, so a contest would go unnoticed.
+func (m *Manager) noteOwnerShard(s *shard, err error) {
+	if s.hasOwnership() {
+		m.locked(func() { m.ownerUnreadable = err })
+	}
 }
 
 // hasOwnership reports whether the shard is the one that every broker needs for its checks.

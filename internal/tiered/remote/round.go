@@ -28,6 +28,7 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		s.failures++
 		if s.failures > quietFailures {
 			m.warn("could not read the catalogue; uploads, retention and the writes of restarted leaders wait for it, and so does the compaction of topics with remote.storage.enable=false", s.id(), err)
+			m.noteOwnerShard(s, err)
 		}
 		for i, t := range tasks {
 			if !m.hasCatalog() { // it lists nothing, and may never be created
@@ -41,6 +42,7 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		return
 	}
 	s.failures = 0
+	m.noteOwnerShard(s, nil)
 	if s.hasOwnership() {
 		m.beginOwnerCheck(s)
 	}

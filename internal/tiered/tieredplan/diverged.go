@@ -97,8 +97,8 @@ func (t *Planner) checkEpoch(p *Partition, end kafka.Offset) error {
 	if held, err := t.isHeld(p, end); !held {
 		return err
 	}
-	return fmt.Errorf("it takes no writes, and is only in leader epoch %d; its uploads are from a copy of this cluster, or from before its restore; "+
-		"restart the broker that leads it until its epoch is higher than theirs", epoch)
+	return fmt.Errorf("it takes no writes, and its leader epoch %d isn't above that of its uploads; "+
+		"its leader asks the controller for a higher one, so try again; with Kafka's controllers, restart that broker until the epoch is higher", epoch)
 }
 
 // ofOtherHistory returns the unknown segments that have records which the log lacks, with their

@@ -48,10 +48,6 @@ func TestTieredUploadsOfTheSameEpoch(t *testing.T) {
 
 	c.await("highwater tiered rebuild --yes" + config)
 	awaitFailure("doctor", "their leader lacks the last uploaded records")
-	awaitFailure("tiered diverged"+config, "restart the broker that leads it")
-	awaitFailure("tiered resume --offsets all --yes"+config, "restart the broker that leads it")
-
-	c.stop(1)
-	c.start(1)
+	awaitFailure("tiered diverged"+config, "the offsets 0-9") // once the leader has a higher epoch
 	c.await("highwater tiered resume --offsets all --yes" + config + " | grep 'goes on at offset 10'")
 }
