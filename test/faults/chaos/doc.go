@@ -12,6 +12,13 @@
 // test's own flag asks for a limit. The Makefile has the flags for long runs. -short runs fewer
 // rounds, under a lighter load.
 //
+// TestHistory records what clients see while real processes are killed, paused, disconnected,
+// restarted in turn and given other replicas. Each node has its own ext4 image, which loses power,
+// fills up or slows down. -keep-history=DIR saves the history and the nodes' files of a failed run.
+// -together adds compaction, damaged and lost segments, racks, replaced brokers, and switchovers to
+// a standby. With -tiered, a failing S3 takes the standby's place. -modelled puts the nodes on the
+// hardware of package rig. -backup runs a backup meanwhile, and restores some of its points.
+//
 // Start reading at TestKill, for clusters at TestClusterKill, and for groups and transactions at
 // TestHistory. The producers' goroutines finish before the log is read back.
 package chaos
