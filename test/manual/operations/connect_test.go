@@ -23,7 +23,7 @@ func TestConnectGuide(t *testing.T) {
 	page.Once("cluster-id", shows(west))
 	page.Done()
 
-	// A standby redirects a change to its primary, unless the file has the client id of the warning.
+	// A standby redirects a change to its primary, unless the client id is that of the warning.
 	p.sh.Prelude = manual.Block(t, path, "export")
 	p.run("highwater standby follow --bootstrap-server west:9092 --source east:9092 --yes")
 	p.awaitCopy("west")
