@@ -24,9 +24,9 @@ type storeOptions struct {
 func newStoreOptions(c *command) storeOptions {
 	return storeOptions{
 		url:          c.Value("store", "URL", "REQUIRED: file:///DIRECTORY or s3://BUCKET/PREFIX. Only the user of run can read a directory's files. Credentials come from AWS's variables, profiles or roles."),
-		keyFile:      c.Value("encryption-key-file", "file", "The key that encrypts the store: 32 random bytes, raw, in hex or in base64. It may be a pipe. Text may have blanks and # comments."),
+		keyFile:      c.Value("encryption-key-file", "file", "The key that encrypts the store: 32 random bytes, raw, in hex or in base64. It may be a pipe. Text may be UTF-8, or UTF-16 with a byte order mark, and may have blanks and # comments."),
 		cluster:      c.Value("cluster-id", "id", "The cluster that is backed up, or its promoted standby. Needed only if the store has several."),
-		parallelism:  c.Value("parallelism", "number", "How many requests with records go to the store or to the brokers at a time. Each takes up to 16 MB of memory.").Default("8"),
+		parallelism:  c.Value("parallelism", "number", "How many requests with records go to the store or to the brokers at a time. Each takes up to 16 MB of memory. Twice as many packs are downloaded, and half as many by expire.").Default("8"),
 		endpoint:     c.Value("s3-endpoint", "URL", "A server other than AWS. The default is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's."),
 		region:       c.Value("s3-region", "name", "The bucket's region. The default is AWS_REGION, AWS_DEFAULT_REGION or the profile's, or else us-east-1 if an endpoint is named."),
 		pathStyle:    c.Value("s3-path-style", "true|false", "Name the bucket in the path instead of the host name. The default is what the server takes."),

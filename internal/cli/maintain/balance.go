@@ -75,7 +75,7 @@ func newBalancer(base *maintenance) (b *balancer, err error) {
 	base.Is(tool.NeedsNoArgs)
 	leadersOnly := base.Flag("leaders-only", "Even out only the leaders. This copies no data.")
 	ignoreRacks := base.Flag("disable-rack-aware", "Ignore the brokers' racks.")
-	topic := base.Value("topic", "topic", "Change only the partitions of this topic. Can be repeated.").Is(tool.Topic)
+	topic := base.Value("topic", "topic", "Change only the partitions of this topic. The others still count for their brokers. Can be repeated.").Is(tool.Topic)
 	factor := base.Value("replication-factor", "replicas", "Give each partition of these topics so many replicas, and change nothing else.")
 	base.addOutageOption()
 	b = &balancer{}

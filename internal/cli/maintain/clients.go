@@ -35,7 +35,7 @@ func RunClients(e *tool.Env) int { return runMaintenance(e, clientsCommand) }
 
 func clientsCommand(m *maintenance) error {
 	m.Is(tool.Reads | tool.NeedsNoArgs)
-	asJSON := m.Flag("json", "Print all matching clients as JSON.")
+	asJSON := m.Flag("json", "Print all matching clients as JSON. Rates and totals of zero are left out.")
 	q, brokers, err := m.parseClientsQuery()
 	if err != nil {
 		return err
