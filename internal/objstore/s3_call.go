@@ -30,6 +30,10 @@ var (
 	listUploads    = operation{permission: "s3:ListBucketMultipartUploads"}
 )
 
+// A request that fails or stalls gets at least minAttempts, with random pauses that grow. The
+// completion of a multipart upload is slow: it may move no byte for five minutes, and white space
+// counts as progress.
+//
 // These values are guesses. A server that throttles is at work, so it gets more time than one that
 // fails. That time still ends before a consumer's request times out, after 30 s by default.
 const (
