@@ -78,7 +78,9 @@ func TestMessagesNameEmbeddedPages(t *testing.T) {
 	named, found := regexp.MustCompile(`(?m)^[^/#\n]*["':].*?(?:highwater docs ([a-z-]+/[a-z/-]+)|(docs/[\w/-]+\.md))`), 0
 	for _, folder := range []string{"internal", "deploy", "packaging", "web/src"} {
 		must.Succeed(t, filepath.WalkDir(tree.Path(folder), func(file string, e fs.DirEntry, err error) error {
-			if err != nil || e.IsDir() || strings.HasSuffix(file, "_test.go") || strings.Contains(file, "/testdata/") {
+			isForContributors := strings.HasSuffix(file, "_test.go") || strings.Contains(file, "/testdata/") ||
+				(folder == "internal" && strings.HasSuffix(file, "/README.md"))
+			if err != nil || e.IsDir() || isForContributors {
 				return err
 			}
 			text, err := os.ReadFile(file)
