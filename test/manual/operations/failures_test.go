@@ -21,7 +21,7 @@ var placement = vary(`Leader: \d Replicas: \d,\d,\d Isr: \d,\d(,\d)?`)
 
 func TestStoppedBroker(t *testing.T) {
 	c := withThreeControllers(t, "highwater.http.listener=http://$ON:9404")
-	safe, trouble := c.page("operations/maintenance/safe"), c.page("fix/troubleshooting")
+	safe, trouble := c.page("operations/maintenance/safe"), c.section("fix/troubleshooting", "Ask doctor")
 	lagging, down := c.page("runbooks/broker-lagging"), c.page("runbooks/node-down")
 	disk := c.page("fix/replace-disk")
 	safe.Await("safe stop")

@@ -110,7 +110,7 @@ func TestBackupAndBundle(t *testing.T) {
 		"highwater.server.log.file=/etc/highwater/server.log")
 	c.on(1)
 	c.page("operations/quorum/metadata-backup").Once("metadata-backup", vary(`\d{20}-\d{10}`), vary(`node-1-\S+`))
-	c.page("fix/troubleshooting").Once("bundle", vary(`\d{8}-\d{6}`))
+	c.section("fix/troubleshooting", "A bundle for a bug report").Once("bundle", vary(`\d{8}-\d{6}`))
 }
 
 func TestTopicRules(t *testing.T) {
