@@ -84,8 +84,10 @@ func TestUpgradeGuide(t *testing.T) {
 	s.sh.Must(t, Block(t, path, "cat > upgrade-node"))
 	page.Once("roll", anyNode)
 	page.Await("doctor")
+	s.sh.Prelude += "\n" + `STORE="--store file://$PWD/store"`
+	s.sh.Must(t, "highwater backup run $STORE --once")
+	page.Once("backup upgrade")
 
-	page = page.Section("Go back") // TestBackupGuides runs step 6
 	s.sh.Must(t, "ln -sf "+released+" highwater.deb")
 	page.Once("roll", anyNode)
 	page.Done()

@@ -67,10 +67,6 @@ func TestBackupGuides(t *testing.T) {
 	page.Once("expire", shows("Removed 1 point"))
 	p.run("highwater backup verify $STORE")
 
-	page = p.backupPage("operations/maintenance/upgrade").Section("6. Upgrade MirrorMaker and backups")
-	page.Once("backup upgrade")
-	page.Done()
-
 	p.startBackupService()
 	p.backupPage("operations/backup/service").Await("curl", shows(`timestamp_seconds \d{10}`), vary(`seconds \d+`))
 }
