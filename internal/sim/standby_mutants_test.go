@@ -214,10 +214,10 @@ func standbyMutants(t *testing.T, caughtBy mutantAdder) {
 // checkStandbyDeletions checks that each deletion by a standby has its mutant.
 func checkStandbyDeletions(t *testing.T, mutants map[string]simulation) {
 	deletions := map[string]string{
-		"A [standby](../../operations/standby/set-up.md) deletes a topic, and keeps it.": "recovered",
-		"A promotion [rewrites the end of a log](cut.md#how-the-logs-change).":           "cut-rest",
-		"A new primary moves a log start.":                                               "deleted-after",
-		"A standby's leader truncates its log.":                                          "save",
+		"A [standby](../../operations/standby/set-up.md) deletes a topic, and keeps it.":                    "recovered",
+		"A promotion [rewrites the end of a log](../../../internal/log/cut/README.md#how-the-logs-change).": "cut-rest",
+		"A new primary moves a log start.":      "deleted-after",
+		"A standby's leader truncates its log.": "save",
 	}
 	fixture.CompareRows(t, "contributors/internals/deletions.md", deletions, "A standby")
 	for row, name := range deletions {
