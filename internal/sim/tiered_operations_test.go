@@ -404,7 +404,7 @@ func (m *tiering) askLoss(n *raftNode, q tieredmsg.Skip) (loss tieredmsg.Loss) {
 func tieredOperationMutants(caughtBy mutantAdder) {
 	f := caughtBy(tieredEnding((*tiering).undeleteWithoutLogs))
 	f("hold", "a leader that lacks uploads takes no writes", "tiered/remote/hold.go", "case c.end > 0:", "case false:")
-	f("hold-first", "a new leader waits for its comparison", "partition/replica/hold.go", "if !r.knownComplete(p) {", "if false {")
+	f("hold-first", "a new leader waits for its comparison", "partition/replica/hold.go", "if !r.knownComplete(p) || r.isBehindUploads(p.LeaderEpoch) {", "if false {")
 	f = caughtBy(tieredEnding((*tiering).awaitCatalog))
 	f("hold-catalog", "a catalogue that can't be read isn't taken for empty", "tiered/remote/round.go", "if !m.hasCatalog() {", "if true {")
 	f = caughtBy(tieredEnding((*tiering).awaitStore))

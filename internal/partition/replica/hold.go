@@ -9,7 +9,7 @@ package replica
 //  3. An unclean election that somebody has asked for accepts the loss, for that leader. So does
 //     highwater tiered resume.
 //  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
-//     uploads asks for a higher one, as in newer_log.go. Its records would otherwise pass for theirs.
+//     uploads asks for a higher one, as in newer_log.go. Otherwise they would pass for its own.
 
 import (
 	"sync/atomic"
