@@ -3,8 +3,8 @@ package docs
 
 import "embed"
 
-// Pages has the seven parts of the manual.
+// Pages has the seven parts of the manual, and the changelog.
 //
-//go:embed README.md
+//go:embed README.md changelog.md
 //go:embed start concepts applications move operations fix runbooks reference
 var Pages embed.FS

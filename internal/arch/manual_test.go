@@ -137,11 +137,11 @@ func TestGuidesStandAlone(t *testing.T) {
 
 // TestNoDiary tests that pages describe today's product. Only stored formats keep their history.
 func TestNoDiary(t *testing.T) {
-	mayNameRelease := regexp.MustCompile(`^CHANGELOG\.md$|^docs/contributors/(format/|releasing\.md$)|(^|/)testdata/`)
+	mayNameRelease := regexp.MustCompile(`^docs/changelog\.md$|^docs/contributors/(format/|releasing\.md$)|(^|/)testdata/`)
 	release := regexp.MustCompile(`(^|[^.\d])0\.[1-9]\.0\b`)
 	for name, text := range pages(t) {
 		if release.MatchString(text) && !mayNameRelease.MatchString(name) {
-			t.Errorf("%s names a release; move that case to CHANGELOG.md", name)
+			t.Errorf("%s names a release; move that case to docs/changelog.md", name)
 		}
 	}
 }

@@ -21,10 +21,10 @@ func TestInterfaces(t *testing.T) {
 	name := "highwater-" + peer.LastRelease
 	n := start(t, fixture.Unpack(t, name))
 	n.contents(t, releases[len(releases)-1]) // some metrics only appear with requests
-	surface, changelog := fixture.Read(t, "data/"+name+".surface.gz"), fixture.Read(t, "../CHANGELOG.md")
+	surface, changelog := fixture.Read(t, "data/"+name+".surface.gz"), fixture.Read(t, "../docs/changelog.md")
 	offers := func(line []string) bool { return n.offers(t, line) }
 	for _, gone := range unannounced(string(surface), string(changelog), offers) {
-		t.Errorf("`%s` is gone; restore it, or list it in CHANGELOG.md under %q with the upgrade step", gone, removedHeading)
+		t.Errorf("`%s` is gone; restore it, or list it in docs/changelog.md under %q with the upgrade step", gone, removedHeading)
 	}
 }
 

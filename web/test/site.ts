@@ -44,6 +44,15 @@ test("each link leads to a file and a heading", () => {
   assert.ok(pages.length > 150 && !pages.some((page) => page.startsWith("contributors")), `${pages}`);
 });
 
+// The packages have the changelog only as this page, and as one of highwater docs.
+test("the page on upgrades leads to the changelog", async () => {
+  const page = await open(`${url}/operations/maintenance/upgrade.html`);
+  const link = page.locator("main").getByRole("link", { name: "the changelog" }).first();
+  assert.equal(await link.getAttribute("href"), "/changelog.html");
+  await link.click();
+  await page.getByRole("heading", { level: 3, name: "Before you upgrade" }).first().waitFor();
+});
+
 test("the search finds the right page among the first three", async () => {
   const page = await open(url);
   await page.getByRole("button", { name: "Search" }).click();

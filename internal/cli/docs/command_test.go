@@ -36,7 +36,9 @@ func TestPrint(t *testing.T) {
 			t.Errorf("%q ended with %d, and printed\n%.500s%s", arg, got, out, errs)
 		}
 	}
-	f("", 0, `^# Highwater's manual.*\[Fix\]\(fix\).*\(`+repository+`CHANGELOG.md\)`)
+	f("", 0, `^# Highwater's manual.*\[Fix\]\(fix\).*\(`+repository+`SECURITY.md\)`)
+	f("operations/maintenance/upgrade", 0, `\[the changelog\]\(changelog\)`)
+	f("changelog#before-you-upgrade", 0, `^### Before you upgrade\n`)
 	f("operations/backup/", 0, `^# Backups.*\]\(operations/backup/set-up\).*\]\(reference/backup\)`)
 	f("runbooks/disk-full#symptom", 0, `^## Symptom\n[^#]*(#[a-z][^#]*)*$`)
 	f("runbooks/disk-full#gone", 0, `^# A disk is full`)
