@@ -43,6 +43,9 @@ type side struct {
 	racked   bool       // it requires replicas in two racks
 	// changed is called when the role or the step of a switch has changed.
 	changed func()
+	// unclean has the partitions that have had an unclean election. The metadata forgets that when a
+	// change of roles raises their epochs.
+	unclean map[kafka.TopicPartition]bool
 }
 
 func newPairLink(d director, east, west *rig) *pairLink {
@@ -62,8 +65,9 @@ func (s *side) equip() {
 	s.c.data.decided = checkDecision
 	s.c.data.uncleanAtPeer = func(tp kafka.TopicPartition) bool {
 		peer := s.link.sides[1-slices.Index(s.link.sides[:], s)]
-		return peer.c.stateOf(tp.Topic, tp.Partition).LastUnclean != 0
+		return peer.unclean[tp]
 	}
+	s.unclean = map[kafka.TopicPartition]bool{}
 }
 
 // observe follows the committed metadata.
@@ -78,6 +82,13 @@ func (s *side) observe(old *metadata.Image) {
 			s.excuseEarlierCopies()
 		}
 		s.changed()
+	}
+	for t := range s.image().Topics() {
+		for id, p := range t.Partitions() {
+			if p.LastUnclean != 0 {
+				s.unclean[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
+			}
+		}
 	}
 	for b := range s.image().Brokers() {
 		if at := s.c.data.registeredAt[b.ID]; at > old.Provenance().Offset && was.Role != pair.None {

@@ -147,6 +147,16 @@ func (m *tiering) readResumed(start kafka.Offset) {
 	}
 }
 
+// lostForks returns the segments that were kept after an election, and that the store has lost.
+func (m *tiering) lostForks() (ids []kafka.UUID) {
+	for _, s := range m.segments() {
+		if _, stored := m.tier.objects[s.ID]; s.Fork.State != tiered.NotForked && !stored {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
 // planResumption is an operator who knows where the log began. The bucket may have earlier records.
 func (m *tiering) planResumption(start kafka.Offset, choice tieredplan.Choice, leftOut ...kafka.UUID) (step tieredplan.Step) {
 	m.await("a plan to resume (T13)", func() string {
@@ -154,6 +164,9 @@ func (m *tiering) planResumption(start kafka.Offset, choice tieredplan.Choice, l
 		must(err)
 		if strings.Contains(fmt.Sprint(plan.Obstacles), "run highwater tiered rebuild first") {
 			m.rebuild(leftOut...)
+		}
+		if strings.Contains(fmt.Sprint(plan.Obstacles), "lack objects") {
+			leftOut = slices.Concat(leftOut, m.lostForks())
 		}
 		if plan.Steps == nil {
 			return fmt.Sprint("no step: ", plan.Obstacles)

@@ -539,11 +539,16 @@ func (m *tiering) loseStore() {
 func (m *tiering) splitStore() {
 	n := m.follower()
 	m.tier.otherStore = n
+	earlier := slices.Clone(m.segments()) // after an unclean election, one may have the same offsets
 	log := m.producePlain(1)
 	m.until("the leader to drop the record (T8)", func() bool { return log.Size() == 0 })
 	m.sleep(3 * time.Second)
 	m.sleep(2 * time.Second) // it would have uploaded the record by now
-	require(!slices.ContainsFunc(m.segments(), func(s *tiered.Segment) bool { return s.Broker == n.id && s.Last == log.EndOffset()-1 }), "T9: n%d uploads to a store of its own", n.id)
+	uploadedByIt := func(s *tiered.Segment) bool {
+		isNew := !slices.ContainsFunc(earlier, func(e *tiered.Segment) bool { return e.ID == s.ID })
+		return isNew && s.Broker == n.id && s.Last == log.EndOffset()-1
+	}
+	require(!slices.ContainsFunc(m.segments(), uploadedByIt), "T9: n%d uploads to a store of its own", n.id)
 	require(n.tiered().Log().Size() > 0, "T2: n%d has dropped a record that its store lacks", n.id)
 }
 
