@@ -43,8 +43,8 @@ type side struct {
 	racked   bool       // it requires replicas in two racks
 	// changed is called when the role or the step of a switch has changed.
 	changed func()
-	// unclean has the partitions that have had an unclean election. The metadata forgets that when a
-	// change of roles raises their epochs.
+	// unclean has the partitions that have had an unclean election. The metadata forgets that when
+	// a change of roles raises their epochs.
 	unclean map[kafka.TopicPartition]bool
 }
 
