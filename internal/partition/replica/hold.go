@@ -24,6 +24,10 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 )
 
+// askAgainAfter is the pause after an unanswered request of rule 4, in which the leader serves
+// reads. It is a guess.
+const askAgainAfter = time.Minute
+
 var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its log with remote storage.")
 
 // Hold says whether the leader of a tiered partition takes writes. It belongs to one time as the
@@ -64,18 +68,22 @@ type holding struct {
 	inSyncIn kafka.LeaderEpoch
 	// uploadedEpoch is the highest epoch that rule 4 has asked to pass, or 0.
 	uploadedEpoch atomic.Int32
+	// unanswered is when a wait for a higher epoch has expired, or nil if rule 4 has asked since.
+	unanswered atomic.Pointer[time.Time]
 }
 
 // Hold returns the state of the leader's writes, or nil.
 func (r *Replica) Hold() *Hold { return r.holding.current.Load() }
 
-// PassEpoch applies rule 4 to the leader of a Hold. It asks only once, because Kafka's controllers
-// ignore that. Call it without a lock.
+// PassEpoch applies rule 4 to the leader of a Hold. It repeats only an unanswered request, because
+// Kafka's controllers ignore that. Call it without a lock.
 func (r *Replica) PassEpoch(now time.Time, h *Hold, uploaded kafka.LeaderEpoch) {
 	uploaded = max(uploaded, 1) // 0 means no request
 	isNeeded := func() bool {
 		leads, epoch := r.Leads()
-		return leads && uploaded >= epoch && h == r.Hold() && h.Refuses() && uploaded > r.uploadedEpoch()
+		expired := r.holding.unanswered.Load()
+		due := uploaded > r.uploadedEpoch() || (expired != nil && now.Sub(*expired).Abs() >= askAgainAfter)
+		return leads && uploaded >= epoch && h == r.Hold() && h.Refuses() && due
 	}
 	if !isNeeded() {
 		return
@@ -85,7 +93,8 @@ func (r *Replica) PassEpoch(now time.Time, h *Hold, uploaded kafka.LeaderEpoch) 
 		defer r.set.changing.Unlock()
 		if isNeeded() {
 			_, epoch := r.Leads()
-			r.holding.uploadedEpoch.Store(int32(uploaded))
+			r.holding.uploadedEpoch.Store(int32(max(uploaded, r.uploadedEpoch())))
+			r.holding.unanswered.Store(nil)
 			r.Follow(replication.Partition{Leader: kafka.NoBroker, LeaderEpoch: epoch})
 			r.applyAgain(now)
 		}

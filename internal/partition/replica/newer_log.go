@@ -127,6 +127,7 @@ func (r *Replica) expireRaise(now time.Time) {
 	}
 	r.nowOrAfterStall(tickWork, func() {
 		if raise := r.pendingRaise(); raise != nil && now.Sub(raise.since).Abs() >= raiseTimeout {
+			r.holding.unanswered.Store(new(now))
 			r.leadWithoutRaise(now, raise)
 		}
 	})
