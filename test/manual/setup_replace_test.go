@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/highwater/highwater/test/peer"
@@ -89,31 +91,67 @@ func TestUpgradeGuide(t *testing.T) {
 	page.Once("backup upgrade")
 
 	s.sh.Must(t, "ln -sf "+released+" highwater.deb")
+	s.sh.Must(t, Block(t, path, "cat > downgrade-node"))
+	s.inSync()
+	s.sh.Must(t, "./ssh -n kafka-1 sudo systemctl kill highwater")
+	if output, status := s.sh.Run(t, "./downgrade-node kafka-1 1"); status != 1 || !strings.Contains(output, "still has a journal") {
+		t.Fatalf("after a crash, the script ended with status %d:\n%s", status, output)
+	}
+	s.sh.Must(t, "./ssh -n kafka-1 sudo systemctl start highwater")
+	s.inSync()
 	page.Once("roll", anyNode)
 	page.Done()
 }
 
-// standInForApt installs a binary on each host, and provides an ssh that replaces it with
-// highwater.deb. That ssh asks the test for the restart, because the test owns the processes.
+// standInForApt installs a binary on each host, and provides an ssh that knows the commands of the
+// page's scripts. Its apt-get replaces the binary with highwater.deb, and restarts the node as the
+// package does. The test owns the processes, so that ssh asks it to stop and start them.
 func (s *setup) standInForApt(binary string) {
 	hosts := http.NewServeMux()
 	for _, old := range s.Nodes {
-		installed := filepath.Join(old.Home(), "highwater")
-		if err := os.Symlink(binary, installed); err != nil {
+		host, installed := fmt.Sprint("127.0.0.", old.ID()), filepath.Join(old.Home(), "highwater")
+		if err := errors.Join(os.Symlink(binary, installed), os.Symlink(old.Data(), filepath.Join(s.sh.Dir, "data-"+host))); err != nil {
 			s.t.Fatal(err)
 		}
 		n := s.runAs(old.ID(), peer.Existing{Software: peer.Highwater, Command: []string{installed, "server-start", old.Config()}})
-		hosts.HandleFunc(fmt.Sprint("/127.0.0.", n.ID()), func(w http.ResponseWriter, _ *http.Request) {
-			err := errors.Join(n.Stop(), os.Remove(installed), os.Symlink(filepath.Join(s.sh.Dir, "highwater.deb"), installed))
-			if err == nil {
+		var stopped atomic.Bool
+		stop := func() error {
+			if stopped.Swap(true) {
+				return nil
+			}
+			return n.Stop()
+		}
+		start := func() (err error) {
+			if stopped.Swap(false) {
 				_, err = n.Start()
 			}
-			if err != nil {
-				http.Error(w, err.Error(), http.StatusInternalServerError)
+			return err
+		}
+		kill := func() error {
+			stopped.Store(true)
+			return n.Kill()
+		}
+		install := func() error {
+			packaged, err := filepath.EvalSymlinks(filepath.Join(s.sh.Dir, "highwater.deb"))
+			if err := errors.Join(err, stop(), os.Remove(installed), os.Symlink(packaged, installed)); err != nil {
+				return err
 			}
-		})
+			return start()
+		}
+		for verb, do := range map[string]func() error{"stop": stop, "start": start, "kill": kill, "install": install} {
+			hosts.HandleFunc("/"+host+"/"+verb, func(w http.ResponseWriter, _ *http.Request) {
+				if err := do(); err != nil {
+					http.Error(w, err.Error(), http.StatusInternalServerError)
+				}
+			})
+		}
 	}
 	server := httptest.NewServer(hosts)
 	s.t.Cleanup(server.Close)
-	s.sh.Must(s.t, writeCommand("ssh", "#!/bin/sh\ncurl -sS --noproxy '*' --fail-with-body "+server.URL+"/$2\n")+"chmod +x ssh")
+	s.sh.Must(s.t, writeCommand("ssh", `#!/bin/sh
+case "$3" in
+"sudo find "*) eval "$(echo "${3#sudo }" | sed "s|/var/lib/highwater/data|data-$2|")" ;;
+*) curl -sS --noproxy '*' --fail-with-body `+server.URL+`/$2/$5 ;;
+esac
+`)+"chmod +x ssh")
 }
