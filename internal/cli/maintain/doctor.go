@@ -191,7 +191,7 @@ func (m *maintenance) addDiagnosis(c *checkup, x *clusterview.Diagnosis, recover
 	c.addList(levelFinding, "loss", clusterview.LossTitle+":", x.LossLines(), clusterview.LossAdvice)
 	for _, v := range x.Voters {
 		if !v.Live {
-			c.add(checkupItem{Level: levelFinding, Kind: "controller", Node: &v.ID,
+			c.add(checkupItem{Level: levelFinding, Kind: "controller", Node: &v.ID, Advice: x.NewDiskAdvice(v.ID),
 				Title: fmt.Sprintf("Controller %d is not in sync with the active controller %d.", v.ID, x.Quorum.LeaderID)})
 		}
 	}

@@ -114,6 +114,33 @@ func TestDoctorMentionsHiddenTopics(t *testing.T) {
 	}
 }
 
+func TestDoctorAdvisesOnAVotersNewDisk(t *testing.T) {
+	voter := client.QuorumReplica{ReplicaID: 3, ReplicaDirectoryID: [16]byte{1}, LastFetchTimestamp: 1000}
+	remove := "remove-controller --controller-id 3 --controller-directory-id " + kafka.UUID(voter.ReplicaDirectoryID).String()
+	f := func(name string, want bool, change func(v *clusterview.View, observer *client.QuorumReplica)) {
+		t.Helper()
+		var out strings.Builder
+		m := &maintenance{CommandLine: tool.NewCommandLine(&tool.Env{Stdout: &out})}
+		q := &kmsg.DescribeQuorumResponseTopicPartition{
+			CurrentVoters: []client.QuorumReplica{voter},
+			Observers:     []client.QuorumReplica{{ReplicaID: 3, ReplicaDirectoryID: [16]byte{2}, LastFetchTimestamp: 9000}},
+		}
+		v := &clusterview.View{Quorum: &client.QuorumState{DescribeQuorumResponseTopicPartition: q}}
+		v.Voters = []safety.Voter{{ID: 3}}
+		change(v, &q.Observers[0])
+		m.printDiagnosis(&clusterview.Diagnosis{View: v})
+		m.Env.Flush()
+		if got := out.String(); strings.Contains(got, remove) != want {
+			t.Errorf("%s:\n%s", name, got)
+		}
+	}
+	f("a new disk", true, func(*clusterview.View, *client.QuorumReplica) {})
+	f("another node", false, func(_ *clusterview.View, o *client.QuorumReplica) { o.ReplicaID = 4 })
+	f("the same disk", false, func(_ *clusterview.View, o *client.QuorumReplica) { o.ReplicaDirectoryID = voter.ReplicaDirectoryID })
+	f("the disk before", false, func(_ *clusterview.View, o *client.QuorumReplica) { o.LastFetchTimestamp = 500 })
+	f("a static quorum", false, func(v *clusterview.View, _ *client.QuorumReplica) { v.StaticVoters = true })
+}
+
 func TestDoctorAdvisesOnlyOnOfflinePartitions(t *testing.T) {
 	f := func(leader kafka.BrokerID, want bool) {
 		t.Helper()

@@ -170,9 +170,13 @@ func (u *undeleter) list() {
 	u.printSilent()
 }
 
+const justDeletedAdvice = "If a topic was deleted just now, act at once: its brokers have the files in TOPIC-N.*-delete for file.delete.delay.ms, by default a minute. " +
+	"Copy those directories out of the log directories, and then read highwater docs fix/undelete."
+
 func (u *undeleter) printRetention() {
 	if u.Retention == 0 {
 		u.Env.Printf("New deletions are final, because %s is not set, or is 0.\n", safeguard.KeepDeletedKey)
+		u.Env.Println(justDeletedAdvice)
 	}
 }
 

@@ -23,6 +23,7 @@ func TestUndelete(t *testing.T) {
 	f(RunUndelete, "", 2, "name a topic")
 	f(RunUndelete, "--list --purge", 2, "only one")
 	f(RunUndelete, "--list", 0, "retention.ms is not set")
+	f(RunUndelete, "--topic a", 1, "TOPIC-N.*-delete")
 	f(admin.RunConfigs, setDefault+"highwater.protected.topics=*", 1, "not a regular expression")
 	f(admin.RunConfigs, setDefault+"highwater.deleted.topics.retention.ms=3600000,highwater.protected.topics=[x,pay.*]", 0, "")
 	v.Create("payments")
