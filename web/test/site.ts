@@ -73,13 +73,13 @@ test("the navigation works, wide and narrow", async () => {
   for (const width of [1280, 390]) {
     const page = await open(url);
     await page.setViewportSize({ width, height: 900 });
-    for (const title of ["Fix", "A node doesn't start", "Replace the disk of a stopped node"]) {
+    for (const title of ["Fix", "A node doesn't start", "Replace the lost disk of a stopped node"]) {
       const menu = page.getByRole("button", { name: "Menu" });
       if (width < 1000 && (await menu.getAttribute("aria-expanded")) !== "true") await menu.click();
       await page.locator(".VPSidebar").getByText(title, { exact: true }).click();
       if (title === "Fix") await see(page, "If an alert has fired");
     }
-    await page.getByRole("heading", { level: 1, name: "Replace the disk" }).waitFor();
+    await page.getByRole("heading", { level: 1, name: "Replace the lost disk" }).waitFor();
     assert.equal(await page.locator("main ol").count(), 1, "the steps are one list");
     for (const route of ["fix/replace-disk.html", "concepts/protection.html", "operations/backup/"]) {
       await page.goto(`${url}/${route}`);
