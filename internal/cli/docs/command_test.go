@@ -28,6 +28,13 @@ func TestSearch(t *testing.T) {
 	}
 }
 
+// Operators paste messages, and those may have a word twice.
+func TestSearchWithRepeatedWords(t *testing.T) {
+	if status, out, _ := tooltest.Call(t, Run, "quorum", "quorum", "quorum"); status != 0 || !strings.Contains(out, "quorum") {
+		t.Errorf("status %d:\n%s", status, out)
+	}
+}
+
 func TestPrint(t *testing.T) {
 	f := func(arg string, status int, pattern string) {
 		t.Helper()

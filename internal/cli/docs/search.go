@@ -62,8 +62,10 @@ func count(p page, wanted []string) *match {
 			weight = inHeading
 		}
 		for i, word := range words {
-			if w := slices.Index(wanted, word); w >= 0 {
-				m.counts[w], found = m.counts[w]+weight, found+1
+			for w := range wanted { // a query may have a word twice
+				if wanted[w] == word {
+					m.counts[w], found = m.counts[w]+weight, found+1
+				}
 			}
 			if len(wanted) > 1 && slices.Equal(words[i:min(i+len(wanted), len(words))], wanted) {
 				m.phrases++
