@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -51,6 +52,8 @@ func TestTLSAndUsers(t *testing.T) {
 	}
 	var s *Server
 	listen := func() {
+		own := maps.Clone(keys) // each server keeps reading its keys
+		o.Security = func(key string) string { return own[key] }
 		started, err := Listen(o)
 		if err != nil {
 			t.Fatal(err)
