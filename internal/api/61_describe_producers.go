@@ -19,6 +19,7 @@ func (t *Transactions) DescribeProducers(r *rpc.Request) *rpc.Pending {
 	}
 	b := t.Broker
 	resp := kmsg.NewPtrDescribeProducersResponse()
+	count := 0
 	for _, in := range req.Topics {
 		var refused *kerr.Error
 		if why := kafka.CheckTopicName(in.Topic); why != "" {
@@ -36,14 +37,35 @@ func (t *Transactions) DescribeProducers(r *rpc.Request) *rpc.Pending {
 			if refused != nil {
 				p.ErrorCode, p.ErrorMessage = refused.Code, kerr.Message(refused)
 			} else {
-				p.ActiveProducers, p.ErrorCode = b.producers(r, in.Topic, id)
+				count += b.countProducers(in.Topic, id)
 			}
 			out.Partitions = append(out.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
+	if !r.Reserve(rpc.Answer, count*perProducer) {
+		return nil
+	}
+	for _, out := range resp.Topics {
+		for i := range out.Partitions {
+			if p := &out.Partitions[i]; p.ErrorCode == 0 {
+				p.ActiveProducers, p.ErrorCode = b.producers(r, out.Topic, p.Partition)
+			}
+		}
+	}
 	respond(r, resp)
 	return nil
+}
+
+// countProducers waits for the log's lock. A stalled disk can hold that for any time, so the
+// request must not have its share of memory yet.
+func (b *Broker) countProducers(topic string, partition int32) int {
+	rep, err := b.Replicas().Lookup(topic, partition)
+	if err != nil {
+		return 0
+	}
+	all, _ := rep.Producers() // the second call reports the error
+	return len(all)
 }
 
 func (b *Broker) producers(r *rpc.Request, topic string, partition int32) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, code int16) {

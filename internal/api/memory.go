@@ -175,16 +175,17 @@ const (
 	perConfig    = 64
 	perOffset    = 1 << 10 // its metadata may have 4 KB, but is usually empty
 	perLog       = 256     // with the structs, because DescribeLogDirs builds them all
+	perProducer  = 256     // the same for DescribeProducers
 )
 
 // expectedAnswer returns the memory for the answer to a request, or 0 if the entries of the request
-// account for it. Metadata and DescribeLogDirs need the broker's state for that, and reserve for
-// themselves.
+// account for it. Metadata, DescribeLogDirs and DescribeProducers need the broker's state for that,
+// and reserve for themselves.
 func expectedAnswer(req kmsg.Request) int {
 	switch q := req.(type) {
 	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest,
 		*kmsg.ShareGroupDescribeRequest, *kmsg.StreamsGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
-		*kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest, *kmsg.DescribeProducersRequest,
+		*kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest,
 		*kmsg.DescribeACLsRequest, *kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest,
 		*kmsg.DescribeDelegationTokenRequest, *kmsg.ListConfigResourcesRequest:
 		return unknownAnswer

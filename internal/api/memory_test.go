@@ -114,6 +114,23 @@ func TestRequestsReserveMemory(t *testing.T) {
 	f("none", decodes, &kmsg.AlterPartitionRequest{Version: 2, Topics: make([]kmsg.AlterPartitionRequestTopic, 20_000)})
 }
 
+// A request that waits for the lock of a log on a stalled disk must hold no share.
+func TestProducersAreCountedBeforeTheirShare(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1)
+	describe := (&Transactions{Broker: w.Broker}).DescribeProducers
+	q := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "a", Partitions: []int32{0}}}}
+	if got := w.memoryOf(describe, q); got != "none" {
+		t.Errorf("without producers: %s", got)
+	}
+	for id := range int64(2000) {
+		w.take(9, producerBatch(t, id, 0, false, "x"))
+	}
+	if got := w.memoryOf(describe, q); got != "answer" {
+		t.Errorf("with many producers: %s", got)
+	}
+}
+
 // A Produce can have a share while it waits for such a request.
 func TestBrokersDoNotWaitForClients(t *testing.T) {
 	w := newWorld(t)

@@ -118,6 +118,7 @@ type conn struct {
 	served   atomic.Bool           // a request was handled, after the login if there is one
 	idle     wheelNode
 	mute     wheelNode
+	lending  wheelNode // see lendAnswer
 	loginEnd wheelNode
 }
 
@@ -334,6 +335,7 @@ func (c *conn) end(err error) {
 	c.s.wheel.remove(&c.loginEnd)
 	c.s.wheel.remove(&c.idle)
 	c.s.wheel.remove(&c.mute)
+	c.s.wheel.remove(&c.lending)
 	for s := c.head; s != nil; {
 		next := s.next
 		c.countForClient(s)
@@ -450,11 +452,11 @@ func (i *idleWatch) due(now time.Time) time.Time {
 	return time.Time{}
 }
 
-// muteWatch wakes a throttled connection when it is unmuted.
-type muteWatch conn
+// alarm wakes a parked connection, such as a throttled one when it is unmuted.
+type alarm conn
 
-func (m *muteWatch) due(time.Time) time.Time {
-	(*conn)(m).wake()
+func (a *alarm) due(time.Time) time.Time {
+	(*conn)(a).wake()
 	return time.Time{}
 }
 
@@ -473,6 +475,8 @@ func (c *conn) awaitUnblocking() {
 			c.holder.poll.Store(c.longPoll())
 		}
 		c.awaitClient()
+	} else {
+		c.lendAnswer()
 	}
 	c.park()
 	c.holder.end()
@@ -481,7 +485,7 @@ func (c *conn) awaitUnblocking() {
 // park waits until wake is called.
 func (c *conn) park() {
 	if !c.mutedUntil.IsZero() {
-		c.s.wheel.add(&c.mute, c.mutedUntil, (*muteWatch)(c))
+		c.s.wheel.add(&c.mute, c.mutedUntil, (*alarm)(c))
 	}
 	c.state.Store(parked)
 	if c.woken.Load() && c.state.CompareAndSwap(parked, running) {

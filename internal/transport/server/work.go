@@ -11,8 +11,12 @@ package server
 //  4. stalls.go closes the connections whose clients keep shares from others. A long poll is
 //     answered early instead.
 //  5. Other brokers take no shares.
+//  6. A request that waits for the node gives the share for its answer back after a while. It may
+//     wait for a stalled disk, or for a broker whose own shares wait for this one. Rule 2 still
+//     applies to its response.
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -22,6 +26,7 @@ import (
 type share struct {
 	bytes       int
 	fromReserve bool
+	granted     time.Time
 }
 
 // shares has a connection's share for each rpc.Use.
@@ -75,7 +80,27 @@ func (c *conn) awaitShare(b *budget, n int) (share, error) {
 	if waited {
 		c.wake() // park may have used up a wake-up that had another reason
 	}
-	return share{n, c.fromReserve}, nil
+	return share{n, c.fromReserve, c.now}, nil
+}
+
+// answerLooks is the time of rule 6. It is a guess: longer than a coordinator needs for an answer,
+// and shorter than a broker waits for another one's part of a lag.
+const answerLooks = 4
+
+// lendAnswer applies rule 6 before a wait for the node. The request keeps one byte, so rules 1 and
+// 2 still hold.
+func (c *conn) lendAnswer() {
+	s, b := c.shares[rpc.Answer], c.s.work[rpc.Answer]
+	if unbuilt := c.tail != nil && c.tail.pending != nil; s.bytes <= 1 || !unbuilt {
+		return
+	}
+	if due := s.granted.Add(answerLooks * cmp.Or(c.s.cfg.lookEvery, defaultLookEvery)); time.Now().Before(due) {
+		c.s.wheel.add(&c.lending, due, (*alarm)(c))
+		return
+	}
+	b.overdraw(1)
+	b.releaseTo(s.fromReserve, s.bytes)
+	c.shares[rpc.Answer] = share{bytes: 1}
 }
 
 // holdResponse applies rule 2. The new share may overdraw its budget.

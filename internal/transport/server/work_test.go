@@ -108,6 +108,31 @@ func TestWaitWithoutDeadlineLosesItsShare(t *testing.T) {
 	w.awaitNoShares()
 }
 
+// A list of groups waits for every shard, and so for as long as a disk stalls.
+func TestWaitForTheNodeLendsItsAnswer(t *testing.T) {
+	cfg := workConfig
+	cfg.lookEvery = time.Millisecond
+	lists := make(chan *rpc.Pending, 1)
+	list := func(r *rpc.Request) *rpc.Pending {
+		r.Reserve(rpc.Answer, workBytes)
+		p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { flood(r) }}
+		lists <- p
+		return p
+	}
+	w := secured{start(t, cfg, map[int16]rpc.Handler{fileKey: list, waitKey: workHandlers[waitKey]}), "PLAINTEXT"}
+	stuck, second := w.connect(), w.connect()
+	stuck.send(sized(fileKey, 0))
+	p := <-lists
+	second.send(sized(waitKey, 0))
+	second.expect(1, "")
+	wait.Equal(t, 0, func() int { n, _ := w.WorkWaits(rpc.Answer); return n })
+
+	p.Complete()
+	wait.Equal(t, workBytes/2, w.work[rpc.Answer].left) // the unread answer counts again
+	stuck.answer()
+	w.awaitNoShares()
+}
+
 // An idle consumer moves almost no bytes, and may be in another long poll at each look.
 func TestShortPollsAreNotSlow(t *testing.T) {
 	polls := make(chan *rpc.Pending, 1)
