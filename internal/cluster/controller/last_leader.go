@@ -6,7 +6,8 @@ package controller
 //
 //  1. It is starting.
 //  2. The other member has come back from a clean stop, and the last leader hasn't served since. So
-//     that has probably run alone, as when all brokers are stopped one after the other.
+//     that has probably run alone, as when all brokers are stopped one after the other. Nobody
+//     waits for a broker that runs while its replica is offline.
 //
 // With a named min.insync.replicas, Kafka would elect the other member, so the second wait ends a
 // session after the last start of a broker. Under the default, Kafka would wait for the last leader
@@ -16,6 +17,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 // lastLeaders decides whether an election waits for a partition's last leader.
@@ -26,10 +28,13 @@ type lastLeaders struct {
 	afterCleanStop map[kafka.BrokerID]bool
 }
 
-func (l *lastLeaders) awaited(last, other kafka.BrokerID, minISR kafka.MinISR) bool {
+func (l *lastLeaders) awaited(p *metadata.Partition, last, other kafka.BrokerID, minISR kafka.MinISR) bool {
 	heart := &l.c.heart
 	if heart.starting(last) {
 		return true
+	}
+	if runsWithoutLog := l.c.active(last) && !l.c.mayLead(last, p); runsWithoutLog {
+		return false
 	}
 	state := heart.get(last)
 	ranAlone := state != nil && l.afterCleanStop[other] && state.served <= heart.get(other).recorded
@@ -51,7 +56,7 @@ func (b *change) orLastLeader(choice kafka.BrokerID) kafka.BrokerID {
 		return choice
 	case b.valid(last):
 		return last
-	case b.election != electUnclean && b.lastLeaders.awaited(last, choice, b.minISR):
+	case b.election != electUnclean && b.lastLeaders.awaited(b.now, last, choice, b.minISR):
 		return kafka.NoBroker
 	}
 	return choice

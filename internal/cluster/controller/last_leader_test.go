@@ -81,3 +81,20 @@ func TestControllersStartFirst(t *testing.T) {
 		t.Errorf("the state is %s", k.state("t", 0))
 	}
 }
+
+// TestLastLeaderRunsWithoutItsLog lets the directory of the last leader fail. Its broker runs, so
+// the follower that returns has nothing to wait for.
+func TestLastLeaderRunsWithoutItsLog(t *testing.T) {
+	k := threeBrokers(t)
+	k.c.opt.CompareCopies = true
+	k.gone(3)
+	k.gone(2)
+	k.reportDir(1, kafka.DirLost)
+	k.heartbeat(1)
+	epoch := k.epoch(2)
+	k.register(2, 9, func(r *kmsg.BrokerRegistrationRequest) { r.PreviousBrokerEpoch = epoch })
+	k.heartbeat(2)
+	if leader := k.leaderAfter(k.c.opt.SessionTimeout/2, 1, 2); leader != 2 {
+		t.Errorf("the state is %s", k.state("t", 0))
+	}
+}
