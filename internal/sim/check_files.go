@@ -293,9 +293,10 @@ func (d *partitions) lostLastLeader() (topics []string) {
 }
 
 // whyNoneEligible names the excuse for lostLastLeader. A broker vouches for its durable logs with a
-// file that a full disk may not take. After a crash, its replicas are then no longer eligible.
+// file and a journal. A full disk may take neither, and a crash may precede the journal. The
+// broker's replicas are then no longer eligible.
 func (d *partitions) whyNoneEligible() Excuse {
-	if d.c.w.durable() && slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool { return n.wasFilled }) {
+	if d.c.w.durable() && slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool { return n.wasFilled || n.crashedBeforeJournal }) {
 		return unvouchedAndLost
 	}
 	return lastLeaderLost

@@ -40,7 +40,7 @@ const (
 	lastLeaderLost Excuse = "the last leader has no log after its directory failed, and no other replica is eligible"
 
 	// The same in a durable topic, after a full disk has kept a broker from vouching for its logs.
-	unvouchedAndLost Excuse = "after a crash with a full disk no other replica is eligible, and the last leader has no log"
+	unvouchedAndLost Excuse = "after a crash with a full disk or without a journal no other replica is eligible, and the last leader has no log"
 
 	// A crash has undone the deletion on the leader. That deletion had not been answered.
 	deletedAndLost Excuse = "deleted records were lost"

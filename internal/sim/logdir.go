@@ -668,7 +668,20 @@ func (b *broker) openDirs() error {
 		b.dirs, b.found.Dirs = append(b.dirs, &replica.Dir{Dir: d, ID: id, Name: "/" + path}), append(b.found.Dirs, d)
 	}
 	b.found.All, b.found.Short = b.dirs, storageloop.ShortLogs(b.found.Dirs)
+	n.crashedBeforeJournal = n.crashedBeforeJournal || slices.ContainsFunc(b.found.Dirs, lacksJournal)
 	return nil
+}
+
+// lacksJournal reports whether a process has crashed with logs in a directory, but without a
+// journal. That is created in the background, a moment after the first durable log.
+func lacksJournal(d *storage.Dir) bool {
+	clean, _ := d.Clean()
+	_, hasRun := storage.ReadRun(d)
+	if j := d.Journal(); clean || !hasRun || j.Intact() || j.Damage() != nil {
+		return false
+	}
+	logs, _ := d.Partitions()
+	return len(logs) > 0
 }
 
 func (b *broker) openDir(path string) (*storage.Dir, error) {

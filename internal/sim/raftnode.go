@@ -60,6 +60,8 @@ type raftNode struct {
 	moved uint16
 	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.
 	old, upgraded bool
+	// crashedBeforeJournal is set if a directory had got durable logs, but no journal yet.
+	crashedBeforeJournal bool
 
 	up          bool
 	doomed      bool          // the process ends right after its next fetch of partitions

@@ -98,3 +98,31 @@ func TestLastLeaderRunsWithoutItsLog(t *testing.T) {
 		t.Errorf("the state is %s", k.state("t", 0))
 	}
 }
+
+// TestLastLeaderLosesItsDisk crashes all brokers, and none vouches for its logs. The last leader's
+// log is then lost too. The others may lack records, so only an unclean election ends the wait.
+func TestLastLeaderLosesItsDisk(t *testing.T) {
+	k := threeBrokers(t)
+	k.c.opt.CompareCopies = true
+	for _, id := range []int32{3, 2, 1} {
+		k.gone(id)
+	}
+	for _, id := range []int32{3, 2, 1} {
+		k.register(id, 9)
+	}
+	k.reportDir(1, kafka.DirLost)
+	for _, id := range []int32{3, 2, 1} {
+		k.heartbeat(id)
+	}
+	if k.leaderAfter(time.Minute, 1, 2, 3) != kafka.NoBroker {
+		t.Fatalf("without an operator: %s", k.state("t", 0))
+	}
+	res, _ := k.c.Handle(Context{Now: k.now}, &kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1})
+	for res = k.apply(res); res.Query != nil; res = k.apply(res.Then()) {
+		answerEnds(k.now, res.Query, map[kafka.BrokerID]int64{2: 10, 3: 20})
+	}
+	if k.partition("t", 0).Leader != 3 {
+		t.Errorf("after an unclean election: %s", k.state("t", 0))
+	}
+	k.checkInvariants(t)
+}
