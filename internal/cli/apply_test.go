@@ -99,6 +99,8 @@ func TestApplyKnowsTheNodes(t *testing.T) {
 	f(resource("KafkaUser", "node", "authentication: {type: scram-sha-512}, authorization: {type: simple, acls: [{resource: {type: group, name: g}, operations: [Read]}]}"), 0, "now matches")
 	v.Expect("Completed", lookup("configs").Run, "--alter", "--user", "newt", "--add-config", "SCRAM-SHA-512=[password=p]")
 	f(resource("KafkaTopic", "a", ""), 1, "with --node-user", "--prune", "n", "--force")
+	f(resource("KafkaTopic", "a", ""), 1, "User newt is in no file, and has no ACLs", "--prune", "n", "--node-user", "node", "--force")
+	f(resource("KafkaUser", "newt", "authentication: {type: scram-sha-512}, authorization: {type: simple, acls: [{resource: {type: group, name: g}, operations: [Read]}]}"), 0, "now matches")
 	f(resource("KafkaTopic", "a", ""), 0, "- user newt", "--prune", "n", "--node-user", "node", "--force")
 	f("kind: Secret", 1, "The files have no topic", "--prune", "a", "--force")
 	f(resource("KafkaUser", "node", ""), 1, "--node-user names it", "--force", "--node-user", "node")

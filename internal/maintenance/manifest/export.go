@@ -23,9 +23,15 @@ func Export(c *Cluster, prefix string) (text []byte, notes []string, err error) 
 			x.topic(name, c.Topics[name])
 		}
 	}
+	// A resource owns its twin too, so an export must have both names or none.
+	chosen := map[string]bool{}
+	for name := range c.Users { // in any order
+		if hasPrefix(name, prefix) {
+			chosen[withoutTLSPrefixes(name)] = true
+		}
+	}
 	for _, name := range sortedKeys(c.Users) {
-		// A resource owns its twin too, so an export must have both names or none.
-		if strings.HasPrefix(withoutTLSPrefixes(name), withoutTLSPrefixes(prefix)) {
+		if chosen[withoutTLSPrefixes(name)] {
 			x.user(name, c.Users[name])
 		}
 	}

@@ -82,9 +82,13 @@ type Secret struct{ Name, Key string }
 
 const tlsPrefix = "CN="
 
-// hasPrefix reports whether a user belongs to a prefix, with or without the CN= of a certificate.
+// hasPrefix reports whether a user belongs to a prefix. The CN= of a certificate only counts if the
+// prefix has all of it. Otherwise the prefix C would take every user with a certificate.
 func hasPrefix(user, prefix string) bool {
-	return strings.HasPrefix(user, prefix) || strings.HasPrefix(user, tlsPrefix+prefix)
+	if !strings.HasPrefix(prefix, tlsPrefix) {
+		user = strings.TrimPrefix(user, tlsPrefix)
+	}
+	return strings.HasPrefix(user, prefix)
 }
 
 // quotaFields has the fields of a KafkaUser's quotas, and Kafka's keys for them.

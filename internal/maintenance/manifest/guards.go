@@ -70,14 +70,20 @@ func (p *planner) guardNodes() {
 }
 
 // guardSuperUsers is for a user with a password and no ACLs. It can do nothing, unless it is a
-// super user such as the administrator, and the brokers don't name those.
+// super user such as the administrator, and the brokers don't name those. If no file names it, only
+// a prefix has chosen it. That is refused, because a job that prunes always has --force.
 func (p *planner) guardSuperUsers() {
 	for _, s := range p.Steps {
-		if s.Action == RemoveCredential && !p.cluster.NoAuthorizer && len(p.cluster.Users[s.User].ACLs) == 0 {
+		switch {
+		case s.Action != RemoveCredential || p.cluster.NoAuthorizer || len(p.cluster.Users[s.User].ACLs) > 0:
+		case s.At == Place{}:
+			p.Refusals = append(p.Refusals, fmt.Sprintf("User %s is in no file, and has no ACLs, so it may be a super user. "+
+				"To keep it, list it with the annotation strimzi.io/managed: \"false\". To remove it, delete its password with highwater configs.", s.User))
+		default:
 			p.Doubts = append(p.Doubts, fmt.Sprintf("User %s loses its password. It has no ACLs, so it may be a super user. Check that it isn't.", s.User))
 		}
 	}
-	p.Doubts = slices.Compact(p.Doubts)
+	p.Refusals, p.Doubts = slices.Compact(p.Refusals), slices.Compact(p.Doubts)
 }
 
 func clusterACL(op kmsg.ACLOperation) ACL {

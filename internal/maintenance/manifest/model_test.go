@@ -72,13 +72,10 @@ func exported(t *rapid.T, c *Cluster, prefix string) *Files {
 
 func TestExportChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c, prefix := drawCluster(t, true), pick(t, "", "a", "C", "CN=a")
+		c, prefix := drawCluster(t, true), pick(t, "", "a", "C", "CN=", "CN=a")
 		f := exported(t, c, prefix)
 		delete(c.Users, "\xff") // no file can list it
 		o := Options{Prune: []string{prefix}}
-		if prefix == "C" {
-			o.Prune = nil
-		}
 		if p := NewPlan(f, c, o); p.Steps != nil || p.Errors != nil || p.Refusals != nil || p.Doubts != nil {
 			t.Fatalf("%+v", p)
 		}

@@ -200,3 +200,39 @@ func TestAdministratorKeepsItsPassword(t *testing.T) {
 	c := clusterOf(t, userFile("root", scram))
 	expect(t, c, userFile("root", "authentication: {type: tls}"), Options{}, "remove-credential root", "doubt: User root loses its password")
 }
+
+// A job that prunes always has --force, so a doubt would not stop it.
+func TestPruneSparesAdministrator(t *testing.T) {
+	c := clusterOf(t, userFile("admin", scram)+userFile("app", scram+reads("a")))
+	c.Logins.Self = "ci"
+	o := Options{Prune: []string{"a"}}
+	expect(t, c, userFile("app", scram+reads("a")), o, "remove-credential admin", "refusal: User admin")
+	expect(t, c, annotated(userFile("admin", ""), "strimzi.io/managed: 'false'"), o, "remove-credential app, remove-acl app a", "")
+	c.NoAuthorizer = true // nobody is a super user
+	expect(t, c, annotated(userFile("app", ""), "strimzi.io/managed: 'false'"), o, "remove-credential admin", "")
+}
+
+// export and --prune take the users with a prefix, and no others.
+func TestUsersOfPrefix(t *testing.T) {
+	c := clusterOf(t, "")
+	for _, name := range []string{"CN=Cart", "CN=shop", "CN=store", "Cash", "shop", "shop2"} {
+		c.AddACL("User:"+name, topicACL("a", kmsg.ACLOperationRead))
+	}
+	f := func(prefix, wantPruned, wantExported string) {
+		t.Helper()
+		var pruned []string
+		for _, s := range NewPlan(read(""), c, Options{Prune: []string{prefix}}).Steps {
+			pruned = append(pruned, s.User)
+		}
+		text, _, err := Export(c, prefix)
+		exported := sortedKeys(read(string(text)).Users)
+		if err != nil || strings.Join(pruned, " ") != wantPruned || strings.Join(exported, " ") != wantExported {
+			t.Errorf("%s: pruned %q, exported %q: %v", prefix, pruned, exported, err)
+		}
+	}
+	f("sh", "CN=shop shop shop2", "CN=shop shop shop2")
+	f("C", "CN=Cart Cash", "CN=Cart Cash")
+	f("CN=", "CN=Cart CN=shop CN=store", "CN=Cart CN=shop CN=store shop") // CN=shop owns shop too
+	f("CN=st", "CN=store", "CN=store")
+	f("CN=sh", "CN=shop", "CN=shop shop")
+}

@@ -134,7 +134,10 @@ func testApply(t *testing.T, software peer.Software) {
 
 	other := "apply --prune shop --yes " + write("other.yaml", strings.Replace(topic, "shop_Orders", "other", 1))
 	ci(other, 1, "- topic shop_Orders", "This deletes 5 of 5 records")
-	ci(other+" --force", 0, "- user CN=shop", "- password for SCRAM-SHA-256", "shop-ci is in no file, but stays")
+	ci(other+" --force", 1, "- password for SCRAM-SHA-256", "User shop is in no file, and has no ACLs")
+	c.Run("configs --alter --user shop --delete-config SCRAM-SHA-256", 0)
+	c.Settle()
+	ci(other+" --force", 0, "- user CN=shop", "shop-ci is in no file, but stays")
 	if left := c.Run("export --prefix shop", 0); strings.Count(left, "kind:") != 1 {
 		t.Errorf("only shop-ci should be left:\n%s", left)
 	}
