@@ -241,7 +241,8 @@ func (f *storageFormatter) kindOf(dir string) string {
 	return "dynamic metadata voter directory"
 }
 
-// showBootstrap formats the records like Java's toString.
+// showBootstrap formats the records like Java's toString, but without SCRAM keys. With those, a
+// reader of the output could try passwords offline, and pose as a broker.
 func showBootstrap(records []schema.Record, v metadata.Version) string {
 	var parts []string
 	for _, r := range records {
@@ -250,20 +251,12 @@ func showBootstrap(records []schema.Record, v metadata.Version) string {
 		case *schema.FeatureLevelRecord:
 			text = fmt.Sprintf("FeatureLevelRecord(name='%s', featureLevel=%d)", r.Name, r.FeatureLevel)
 		case *schema.UserScramCredentialRecord:
-			text = fmt.Sprintf("UserScramCredentialRecord(name='%s', mechanism=%d, salt=%s, storedKey=%s, serverKey=%s, iterations=%d)",
-				r.Name, r.Mechanism, javaBytes(r.Salt), javaBytes(r.StoredKey), javaBytes(r.ServerKey), r.Iterations)
+			text = fmt.Sprintf("UserScramCredentialRecord(name='%s', mechanism=%d, salt=[hidden], storedKey=[hidden], serverKey=[hidden], iterations=%d)",
+				r.Name, r.Mechanism, r.Iterations)
 		}
 		parts = append(parts, "ApiMessageAndVersion("+text+" at version 0)")
 	}
 	return fmt.Sprintf("BootstrapMetadata(records=[%s], metadataVersionLevel=%d, source=format command)", strings.Join(parts, ", "), v)
-}
-
-func javaBytes(b []byte) string {
-	s := make([]string, len(b))
-	for i, x := range b {
-		s[i] = strconv.Itoa(int(int8(x)))
-	}
-	return "[" + strings.Join(s, ", ") + "]"
 }
 
 // parseVoters parses a comma-separated list of id@host:port:directory.

@@ -259,6 +259,7 @@ func TestStorageFormatsLikeKafka(t *testing.T) {
 				t.Fatalf("%d %s", status, errs)
 			}
 			wantOut := strings.TrimRight(strings.TrimPrefix(string(want.files["format.txt"]), "exit 0\n"), "\n")
+			wantOut = regexp.MustCompile(`(salt|storedKey|serverKey)=\[[-0-9, ]*\]`).ReplaceAllString(wantOut, "$1=[hidden]") // Kafka prints them
 			got := strings.Split(strings.TrimRight(strings.ReplaceAll(out, dir, "{DIR}"), "\n"), "\n")
 			lines := strings.Split(wantOut, "\n")
 			slices.Sort(got)
@@ -341,4 +342,13 @@ func TestFormatOtherCluster(t *testing.T) {
 	f("first-cluster-AAAAAAAA", "Formatting")
 	f("first-cluster-AAAAAAAA", "already formatted")
 	f("other-cluster-AAAAAAAA", "Invalid cluster.id")
+}
+
+// The output of a format ends up in the logs of containers and of installers.
+func TestFormatPrintsNoScramKeys(t *testing.T) {
+	_, out, errs := tooltest.Call(t, RunStorage, "format", "--standalone", "-c", tooltest.DynamicConfig(t), "-t", "first-cluster-AAAAAAAA",
+		"--add-scram", "SCRAM-SHA-512=[name=admin,password=hunter2]")
+	if !strings.Contains(out, "name='admin', mechanism=2, salt=[hidden], storedKey=[hidden], serverKey=[hidden], iterations=4096") {
+		t.Errorf("printed %s%s", out, errs)
+	}
 }
