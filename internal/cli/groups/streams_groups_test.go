@@ -73,7 +73,7 @@ func runStreams(v *clitest.Node, args []string) string {
 	return strings.Join(append(lines, fmt.Sprintln("exit", status)), "|\n")
 }
 
-func streamsHeartbeat(v *clitest.Node, epoch int32) {
+func streamsHeartbeat(v *clitest.Node, epoch int32, moreChangelogs ...kmsg.TopicInfo) {
 	v.T.Helper()
 	req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.ProcessID, req.RebalanceTimeoutMillis = "app", "m", epoch, new("p"), 60_000
@@ -81,7 +81,7 @@ func streamsHeartbeat(v *clitest.Node, epoch int32) {
 	if epoch == 0 {
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
 			{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"app-r-repartition"}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "in"}}},
-			{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "app-r-repartition"}}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "app-s-changelog"}, {Topic: "foreign-changelog"}}},
+			{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "app-r-repartition"}}, StateChangelogTopics: append([]kmsg.TopicInfo{{Topic: "app-s-changelog"}, {Topic: "foreign-changelog"}}, moreChangelogs...)},
 		}}
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(v.Addr), kgo.MaxVersions(nil))

@@ -10,7 +10,6 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -38,8 +37,8 @@ func RunStreamsReset(e *tool.Env) int {
 const aboutStreamsReset = `Resets a Kafka Streams application, so that it processes its input again. Stop all its instances first.
 It moves the offsets of the input topics, by default to the earliest, and deletes the internal topics: those whose names
 start with the application's id and a hyphen, and end like those of Kafka Streams, for example with -changelog.
-That can't be undone. The topics of another application whose id starts in the same way are only spared if its group exists.
-Try --dry-run first, and use --internal-topics to delete only some.
+That can't be undone, so try --dry-run first. If a topic may belong to another application whose id starts in the same way,
+it is left out if that application's group exists. Otherwise the tool refuses, until --internal-topics names the topics to delete.
 Output topics and the instances' local state remain. Remove that state with KafkaStreams#cleanUp().
 `
 
@@ -48,7 +47,7 @@ func (r *streamsReset) options() {
 	r.bootstrap = r.Value("bootstrap-server", "server to connect to", "The servers to connect to.").Default(tool.LocalBroker)
 	r.input = r.Value("input-topics", "list", "The topics whose offsets are reset, with commas between them.").Is(tool.Topic)
 	r.intermediate = r.Value("intermediate-topics", "list", "(DEPRECATED) Topics that are both input and output. Their offsets move to the end.")
-	r.internal = r.Value("internal-topics", "list", "Delete only these of the internal topics that --dry-run lists or leaves out.")
+	r.internal = r.Value("internal-topics", "list", "Delete only these of the internal topics that --dry-run names.")
 	r.toOffset = r.Value("to-offset", "offset", "Reset to this offset.")
 	r.toDatetime = r.Value("to-datetime", "datetime", "Reset to the first record at or after a time: YYYY-MM-DDThh:mm:ss.sss.")
 	r.byDuration = r.Value("by-duration", "duration", "Reset to the first record that is at most this old: PnDTnHnMnS.")
@@ -134,12 +133,18 @@ func (r *streamsReset) run() error {
 	if r.Has(r.dryRun) {
 		r.Env.Println("----Dry run displays the actions which will be performed when running Streams Reset Tool----")
 	}
+	var inferred []string
+	if !r.Has(r.internal) {
+		if inferred, err = r.inferTopics(); err != nil {
+			return err
+		}
+	}
 	allFound, err := r.resetTopics()
 	if err != nil {
 		return err
 	}
 	// As in Kafka, an unknown input topic changes the exit status, but doesn't stop the deletion.
-	if err := r.deleteInternalTopics(); err != nil || allFound {
+	if err := r.deleteInternalTopics(inferred); err != nil || allFound {
 		return err
 	}
 	return tool.Exit(1)
@@ -248,49 +253,16 @@ func stillActive(d *client.GroupDescription) error {
 		"Make sure to stop all running application instances before running the reset tool. You can use option '--force' to remove active members from the group.", d.ID, javaList(members))}
 }
 
-// spareOthers returns the topics that can't belong to an application with a longer id, such as
-// orders-v2 for orders. It prints the others.
-func (r *streamsReset) spareOthers(topics []string) ([]string, error) {
-	if len(topics) == 0 {
-		return nil, nil
-	}
-	groups, err := r.admin.ListGroups(nil, nil)
-	if err == nil {
-		err = r.admin.CheckCoordinators("__consumer_offsets")
-	}
-	if err != nil {
-		return nil, client.ExecutionError(err)
-	}
-	return slices.DeleteFunc(topics, func(name string) bool {
-		owner := r.id
-		for _, g := range groups {
-			if len(g.Group) > len(owner) && looksInternal(g.Group, name) {
-				owner = g.Group
-			}
-		}
-		if owner != r.id {
-			r.Env.Printf("Leaving out %s, which may belong to the group %s. To delete it, name it in --internal-topics.\n", name, owner)
-		}
-		return owner != r.id
-	}), nil
-}
-
-// deleteInternalTopics deletes the topics that look like the application's own, except those that
-// the command line names as input.
-func (r *streamsReset) deleteInternalTopics() (err error) {
-	own := slices.Concat(r.names(r.input), r.names(r.intermediate))
-	doomed := slices.DeleteFunc(java.StringOrder(r.topics, 0), func(name string) bool {
-		return slices.Contains(own, name) || !looksInternal(r.id, name)
-	})
-	how := "inferred"
+// deleteInternalTopics deletes the topics that --internal-topics names, or else the inferred ones.
+func (r *streamsReset) deleteInternalTopics(inferred []string) error {
+	how, doomed := "inferred", inferred
 	if chosen := r.names(r.internal); len(chosen) > 0 {
-		if slices.ContainsFunc(chosen, func(name string) bool { return !slices.Contains(doomed, name) }) {
+		candidates := r.candidates()
+		if slices.ContainsFunc(chosen, func(name string) bool { return !slices.Contains(candidates, name) }) {
 			return client.IllegalArgument("Invalid topic specified in the --internal-topics option. Ensure that the topics specified are all internal topics. " +
 				"Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.")
 		}
 		how, doomed = "specified", chosen
-	} else if doomed, err = r.spareOthers(doomed); err != nil {
-		return err
 	}
 	r.Env.Printf("Deleting %s internal topics %s\n", how, javaList(doomed))
 	r.Env.Flush()

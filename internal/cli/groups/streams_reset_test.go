@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
@@ -25,6 +27,21 @@ func TestLooksInternal(t *testing.T) {
 		"app-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-1-topic")
 	f(false, "app", "app-out", "apple-s-changelog", "my-app-s-changelog", "App-s-changelog", "app-s-changelog-copy", "app-s.changelog", "app-j-topic",
 		"app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE--topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic")
+}
+
+func TestHasOneOwner(t *testing.T) {
+	f := func(want bool, topics ...string) {
+		t.Helper()
+		for _, topic := range topics {
+			if hasOneOwner("app", topic) != want {
+				t.Errorf("%s: want %v", topic, want)
+			}
+		}
+	}
+	f(true, "app-changelog", "app-s-changelog", "app-j-subscription-response-topic", "app-KSTREAM-MAP-0000000001-repartition",
+		"app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-1-topic")
+	f(false, "app-v2-s-changelog", "app-v2-j-subscription-response-topic", "app-eu-v2-KSTREAM-MAP-0000000001-repartition",
+		"app-v2-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-1-topic", "app-eu-v2-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-1-topic")
 }
 
 // TestStreamsReset checks which topics remain after each refusal and each reset.
@@ -113,7 +130,7 @@ func TestStreamsResetSparesOtherApplications(t *testing.T) {
 	}
 	f := resets(v)
 	const want = "Leaving out app-v2-s-changelog, which may belong to the group app-v2. To delete it, name it in --internal-topics.\n" +
-		"Deleting inferred internal topics [app-v20-changelog]\nDone."
+		"No input or intermediate topics specified. Skipping seek.\nDeleting inferred internal topics [app-v20-changelog]\nDone."
 	f(0, want, "--dry-run")
 	f(0, want)
 	f(0, "Deleting specified internal topics [app-v2-s-changelog]\nDone.", "--internal-topics", "app-v2-s-changelog")
@@ -134,20 +151,57 @@ func TestStreamsResetNeedsAllCoordinators(t *testing.T) {
 func TestStreamsResetWithStreamsProtocol(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t, "offsets.topic.num.partitions=1", "group.streams.session.timeout.ms=600000", "group.streams.max.session.timeout.ms=600000")
-	for _, name := range []string{"app-r-repartition", "app-s-changelog", "foreign-changelog", "in"} {
+	for _, name := range []string{"app-r-repartition", "app-s-changelog", "app-by-key-changelog", "foreign-changelog", "in"} {
 		v.Create(name)
 	}
 	f := resets(v)
-	f(0, "Done.", "--dry-run") // waits for the coordinator
-	streamsHeartbeat(v, 0)
+	f(1, "may belong to another application: [app-by-key-changelog]", "--dry-run") // waits for the coordinator
+	streamsHeartbeat(v, 0, kmsg.TopicInfo{Topic: "app-by-key-changelog"})
 	f(1, "is still active and has following members: [(memberId=m,")
 	f(0, "--force would delete all active members", "--force", "--dry-run")
 	f(1, "is still active")
 	f(0, "Deleting specified internal topics [app-s-changelog]\nDone.", "--force", "--input-topics", "in", "--internal-topics", "app-s-changelog")
-	f(0, "Done.", "--dry-run")
+	f(0, "app-by-key-changelog", "--dry-run") // the topology has it
 }
 
 func TestStreamsResetWithoutStreamsProtocol(t *testing.T) {
 	t.Parallel()
 	resets(clitest.Start(t, "offsets.topic.num.partitions=1", "group.coordinator.rebalance.protocols=classic,consumer"))(0, "Done.")
+}
+
+// The group of another application may have expired, or be hidden from the user.
+func TestStreamsResetDeletesNoTopicOnAGuess(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "offsets.topic.num.partitions=1")
+	own := []string{"app-by-key-changelog", "app-by-key-repartition", "app-counts-changelog", "app-KSTREAM-REDUCE-STATE-STORE-0000000003-changelog"}
+	others := []string{"app-v2-counts-changelog", "app-v2-KSTREAM-REDUCE-STATE-STORE-0000000003-changelog"}
+	for _, name := range slices.Concat(own, others, []string{"in"}) {
+		v.Create(name)
+	}
+	exist := func(want bool, names ...string) {
+		t.Helper()
+		for _, name := range names {
+			if (v.Image().Topic(name) != nil) != want {
+				t.Fatalf("%s exists: %v", name, !want)
+			}
+		}
+	}
+	f := resets(v)
+	f(1, "Done.", "--input-topics", "app-by-key-repartition", "--internal-topics", "none")  // the group reads it
+	f(1, "Done.", "--input-topics", "app-v2-counts-changelog", "--internal-topics", "none") // and this input
+	const doubt = "may belong to another application: [app-v2-KSTREAM-REDUCE-STATE-STORE-0000000003-changelog, app-v2-counts-changelog]."
+	f(1, doubt, "--input-topics", "in")
+	f(1, doubt, "--input-topics", "in", "--dry-run")
+	exist(true, slices.Concat(own, others)...)
+
+	// Follow the advice.
+	_, out := v.Run(t.Context(), RunStreamsReset, nil, "--application-id", "app", "--input-topics", "in")
+	_, list, _ := strings.Cut(out, "--internal-topics app-")
+	list, _, _ = strings.Cut(list, "\n")
+	if strings.Contains(out, "Reset-offsets") {
+		t.Errorf("the refusal came after the reset:\n%s", out)
+	}
+	f(0, "Deleting specified", "--input-topics", "in", "--internal-topics", "app-"+list)
+	exist(false, own...)
+	exist(true, others...)
 }

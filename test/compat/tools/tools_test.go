@@ -99,6 +99,8 @@ func differs(name string) bool {
 		return true // our tools accept semicolons
 	case "delete-unknown-topic":
 		return true // Kafka's tool waits for the topic, ours names it at once
+	case "deleted":
+		return true // Kafka's Streams reset takes the topics of other applications, ours refuses
 	case "topic-without-partition":
 		return true // our preferred election then covers the whole topic
 	}
