@@ -6,8 +6,9 @@ package replica
 //     leader takes no writes.
 //  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
 //     no limit. It needs the catalogue, and for an empty log also the store.
-//  3. An unclean election that somebody has asked for accepts the loss, for that leader. So does
-//     highwater tiered resume.
+//  3. An unclean election that somebody has asked for accepts the loss, for that leader. That
+//     counts once the catalogue shows that rule 4 doesn't apply, or has been unreadable for a while.
+//     highwater tiered resume accepts the loss too.
 //  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
 //     uploads asks for a higher one, as in newer_log.go. Otherwise they would pass for its own.
 
@@ -33,6 +34,7 @@ var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its 
 // Hold says whether the leader of a tiered partition takes writes. It belongs to one time as the
 // leader, so a comparison that began before that time can't change it.
 type Hold struct {
+	elected  bool // by an unclean election of rule 3
 	accepted atomic.Bool
 	refusal  atomic.Pointer[kerr.Error] // nil if writes go on
 }
@@ -42,6 +44,13 @@ func (h *Hold) Refuse(text string) { h.refusal.Store(kerr.KafkaStorageError.With
 
 // Release lets writes go on.
 func (h *Hold) Release() { h.refusal.Store(nil) }
+
+// AcceptIfElected lets the election of rule 3 take effect. h may be nil.
+func (h *Hold) AcceptIfElected() {
+	if h != nil && h.elected {
+		h.accepted.Store(true)
+	}
+}
 
 // Comparing reports whether the leader has been neither refused nor released yet.
 func (h *Hold) Comparing() bool { return h.refusalUnlessAccepted() == errComparing }
@@ -134,8 +143,7 @@ func (r *Replica) considerHold(image *metadata.Image, p *metadata.Partition) {
 	if stays := leads && p.LeaderEpoch <= epoch+1; stays || r.set.opts.Remote == nil || !r.Log().Tier().On() {
 		return
 	}
-	h := new(Hold)
-	h.accepted.Store(r.electionAcceptsLoss(image, p))
+	h := &Hold{elected: r.electionAcceptsLoss(image, p)}
 	if !r.knownComplete(p) || r.isBehindUploads(p.LeaderEpoch) {
 		s.inSync = false
 		h.refusal.Store(errComparing)

@@ -54,6 +54,9 @@ func (m *Manager) compareWithCatalog(t *task, h *replica.Hold) bool {
 		return false
 	}
 	end, uploadedEpoch := k.EndAhead(k.epochs, epoch)
+	if repeatsEpoch := end > 0 && uploadedEpoch >= epoch; !repeatsEpoch {
+		h.AcceptIfElected()
+	}
 	m.updateComparison(t, h, func(c *comparison) { c.catalogRead, c.listed, c.end = true, len(k.Segments) > 0, end })
 	if end > 0 {
 		t.replica.PassEpoch(m.o.Now(), h, uploadedEpoch)

@@ -34,6 +34,9 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 			if !m.hasCatalog() { // it lists nothing, and may never be created
 				m.updateComparison(t, holds[i], func(c *comparison) { c.catalogRead = true })
 			}
+			if s.failures > quietFailures || !m.hasCatalog() {
+				holds[i].AcceptIfElected()
+			}
 			log := t.replica.Log()
 			m.noteBacklog(t, log.Tier().Backlog(log.Tier().Uploaded(), m.o.Now()))
 			m.locked(func() { t.findings.NoCatalog = s.failures > quietFailures })
