@@ -79,7 +79,7 @@ func (m *Manager) compareWithStore(t *task) {
 	c.asking, c.asked = true, now
 	epoch, _ := t.leading()
 	foreign := func(id kafka.UUID) bool { return m.o.OfOriginal != nil && m.o.OfOriginal(id, epoch) }
-	m.confirmers.add(func(ctx context.Context) {
+	m.comparers.add(func(ctx context.Context) {
 		stored, err := tiered.HasSegments(ctx, m.o.Store, t.id, foreign)
 		m.warn("could not look for the uploads of an empty log; its writes wait for that", t.id, err)
 		m.updateComparison(t, h, func(c *comparison) {

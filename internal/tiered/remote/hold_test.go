@@ -118,3 +118,20 @@ func TestUncleanLeaderGoesOnWithoutCatalog(t *testing.T) {
 		t.Error("it takes no writes")
 	}
 }
+
+// Producers wait for the comparison, and a read-back may take minutes.
+func TestComparisonDoesNotWaitForReadBacks(t *testing.T) {
+	l := elect(t, nil)
+	l.rounds(t, 1)
+	for range 100 {
+		l.confirmers.add(func(context.Context) {})
+	}
+	l.started, l.now = nil, l.now.Add(time.Hour)
+	l.compareWithStore(l.task)
+	for _, run := range l.started {
+		run(t.Context())
+	}
+	if !l.takesWrites() {
+		t.Error("it takes no writes")
+	}
+}

@@ -72,6 +72,7 @@ type Manager struct {
 
 	copiers, deleters     pool
 	confirmers            pool
+	comparers             pool // producers wait for these, so they don't queue behind read-backs
 	copyQuota, fetchQuota limiter
 	copiesBack            atomic.Bool // a copy from the store is running under the fetchQuota
 	consumers, repairs    *readers
@@ -115,6 +116,7 @@ func New(o Options) *Manager {
 	m.copiers.start, m.copiers.size = o.Go, o.copiers
 	m.deleters.start, m.deleters.size = o.Go, func() int { return o.Config().RemoteLogManagerExpirationThreadPoolSize() }
 	m.confirmers.start, m.confirmers.size = o.Go, m.deleters.size
+	m.comparers.start, m.comparers.size = o.Go, m.deleters.size
 	m.copyQuota.limit, m.fetchQuota.limit = copyLimit, fetchLimit
 	m.source.store = watchedStore{o.Store, m.downloadFailed}
 	m.consumers, m.repairs = newReaders(&m.o, m.source.store, o.Reads), newReaders(&m.o, m.source.store, o.Reads.forRepairs())
