@@ -373,7 +373,7 @@ func tieredLossMutants(caughtBy mutantAdder) {
 	f("replacement", "a replacement isn't taken for abandoned", "tiered/remote/delete.go", "m.withoutReplacements(ctx, k, obsolete)", "obsolete")
 
 	f = caughtBy(tieredEnding((*tiering).loseBehindFollower))
-	f("skip", "a follower verifies its records before it skips ahead", "tiered/remote/prefix.go", "q.Start), q.At.Offset, m.readBack)", "q.Start), 0, m.readBack)")
+	f("skip", "a follower verifies its records before it skips ahead", "tiered/remote/prefix.go", "q.Start), q.At.Offset); err", "q.Start), 0); err")
 
 	f = caughtBy(tieredEnding((*tiering).splitStore))
 	f("own-store", "a follower with another store uploads nothing", missing, "missing.Broker == m.o.ID", "true")

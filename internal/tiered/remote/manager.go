@@ -77,6 +77,7 @@ type Manager struct {
 	copiesBack            atomic.Bool // a copy from the store is running under the fetchQuota
 	consumers, repairs    *readers
 	followers, searches   *downloads
+	skipReads             cache[kafka.TopicIDPartition, readRow]
 	source                source
 	meters                meters
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -85,10 +86,8 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 			return nil, fmt.Errorf("%s lists no segment with offset %d", kafka.RemoteLogMetadata, missing)
 		}
 	}
-	// The store may have lost records that only this replica or the leader still has.
-	if err := checkRange(ctx, v, max(q.Has, q.Start), q.At.Offset, m.readBack); err != nil {
-		return nil, err
-	}
+	// The store may have lost records that only the leader or this replica still has. The read-back
+	// takes longest, so it comes last.
 	if err := checkRange(ctx, v, max(q.Gone.Offset+1, q.Start), end, m.verify); err != nil {
 		return nil, err
 	}
@@ -96,7 +95,43 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 	if err != nil {
 		return nil, err
 	}
+	if err := m.readBackOwn(ctx, id, v, max(q.Has, q.Start), q.At.Offset); err != nil {
+		return nil, err
+	}
 	return &storage.Prefix{Start: q.Start, End: end, Epochs: toFile(v.History.Between(q.Start, end)), Producers: producers}, nil
+}
+
+// readRow has the segments that a follower has read back in a row. They count for finalAnswerLife
+// after the last one.
+type readRow struct {
+	ids []kafka.UUID
+	at  time.Time
+}
+
+// readBackOwn reads back the uploads of a follower's records in [from, end). After an error, the
+// follower asks again within a second. That attempt goes on where this one has ended.
+func (m *Manager) readBackOwn(ctx context.Context, id tiered.Partition, v *tiered.View, from, end kafka.Offset) error {
+	for _, p := range v.Unreadable(from, end) { // while one is missing, the others are of no use
+		if err := m.verify(ctx, p.Segment); err != nil {
+			return err
+		}
+	}
+	row, _ := m.skipReads.get(id.Key())
+	if !within(row.at, finalAnswerLife, m.o.Now()) {
+		row = readRow{}
+	}
+	row.ids = slices.Clip(row.ids) // the question for an earlier position may still be running
+	return checkRange(ctx, v, from, end, func(ctx context.Context, seg *tiered.Segment) error {
+		if slices.Contains(row.ids, seg.ID) {
+			return nil
+		}
+		if err := m.readBack(ctx, seg); err != nil {
+			return err
+		}
+		row = readRow{append(row.ids, seg.ID), m.o.Now()}
+		m.skipReads.put(id.Key(), row, 0)
+		return nil
+	})
 }
 
 // leaderView returns the view of a log that ends with a record.
