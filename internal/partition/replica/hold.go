@@ -7,8 +7,8 @@ package replica
 //  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
 //     no limit. It needs the catalogue, and for an empty log also the store.
 //  3. An unclean election that somebody has asked for accepts the loss, for that leader. That
-//     counts once the catalogue shows that rule 4 doesn't apply, or has been unreadable for a while.
-//     highwater tiered resume accepts the loss too.
+//     counts once the catalogue shows that rule 4 doesn't apply, or has been unreadable for a
+//     while. highwater tiered resume accepts the loss too.
 //  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
 //     uploads asks for a higher one, as in newer_log.go. Otherwise they would pass for its own.
 
