@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -20,7 +21,10 @@ import (
 // if they have grown. Recovery can rebuild the rest and verifies it in every segment that ends at
 // or above the recovery point (resume.go). However, an index that was truncated is synced once
 // because its old entries must not reappear.
-func (l *Log) Flush(upTo kafka.Offset) error {
+func (l *Log) Flush(upTo kafka.Offset) error { return l.flush(upTo, math.MaxInt64) }
+
+// flush is Flush, but it doesn't raise the recovery point above limit.
+func (l *Log) flush(upTo, limit kafka.Offset) error {
 	if upTo <= l.recovery.Load() && !l.view.Load().sealedUnsynced() {
 		return l.Err()
 	}
@@ -71,7 +75,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	if slices.Contains(segments, active) {
 		l.anchored.Store(true)
 	}
-	l.recovery.Store(max(l.recovery.Load(), end))
+	l.recovery.Store(max(l.recovery.Load(), min(end, limit)))
 	l.endEarlierCopyLocked()
 	return nil
 }

@@ -372,12 +372,15 @@ func (l *Log) epochBefore(offset kafka.Offset) kafka.LeaderEpoch {
 }
 
 // leaveJournal syncs the log in place, and voids its entries. It must precede each change that
-// takes records from the log's end. No append may run until that change has ended.
-func (l *Log) leaveJournal() error {
+// takes the records from an offset on. No append may run until that change has ended.
+//
+// The recovery point stops at that offset. To lower it again would cost each truncation a write of
+// the whole directory's checkpoint.
+func (l *Log) leaveJournal(offset kafka.Offset) error {
 	if !l.journaled.Load() || !l.dir.journal.frames.Has(l.partition) {
 		return nil
 	}
-	if err := l.Flush(l.EndOffset()); err != nil {
+	if err := l.flush(l.EndOffset(), offset); err != nil {
 		return err
 	}
 	if err := l.dir.journal.void(l.partition); err != nil {

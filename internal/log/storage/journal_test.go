@@ -356,6 +356,27 @@ func TestSyncsAreCountedApart(t *testing.T) {
 	f(func() error { return l.FlushAwaited(l.EndOffset()) })
 }
 
+// After a failover, each partition of a directory may be truncated. A checkpoint lists them all,
+// and only one write of it runs at a time.
+func TestTruncationOfJournaledRecordsWritesNoCheckpoint(t *testing.T) {
+	fsys, d, l := journaledLog(t)
+	l.SetHighWatermark(5)
+	must(t, d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteHighWatermarks())
+	created := calls(fsys, func() { must(t, l.TruncateTo(7, time.UnixMilli(0))) }, memfs.OpCreate)
+	if slices.ContainsFunc(created, func(call string) bool { return strings.Contains(call, logfile.RecoveryPointsFile) }) {
+		t.Errorf("the truncation has called %q", created)
+	}
+	if l.DurableEnd() != 7 {
+		t.Errorf("the log is durable up to %d", l.DurableEnd())
+	}
+	for seed := range uint64(20) {
+		_, l, found := openJournaled(t, fsys.Crash(rand.New(rand.NewPCG(seed, 0))))
+		if l.EndOffset() != 7 || l.Incomplete() || len(found.Notes) > 0 {
+			t.Fatalf("end %d, incomplete %v, notes %v", l.EndOffset(), l.Incomplete(), found.Notes)
+		}
+	}
+}
+
 func TestFailedJournalSync(t *testing.T) {
 	fsys, d, l := journaledLog(t)
 	numbered(t, l, 1)

@@ -39,7 +39,7 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 // record is removed. They are lowered again if the log then ends before offset. The log start
 // offset is the exception; see truncate_start.go.
 func (l *Log) truncate(offset kafka.Offset, truncateSegmentsLocked func() error) error {
-	if err := l.leaveJournal(); err != nil {
+	if err := l.leaveJournal(offset); err != nil {
 		return err
 	}
 	l.flushing.Lock()

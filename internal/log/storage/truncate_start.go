@@ -99,7 +99,7 @@ func (l *Log) TruncateAndCopyAgain(to kafka.Offset, now time.Time) error {
 // discardBy calls empty under a mark, by which the next start completes it.
 func (l *Log) discardBy(offset kafka.Offset, empty func() error) error {
 	m := &truncationMark{offset: offset, discards: true}
-	if err := l.leaveJournal(); err != nil {
+	if err := l.leaveJournal(offset); err != nil {
 		return err
 	}
 	if err := m.create(l); err != nil {
