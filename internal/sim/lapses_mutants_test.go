@@ -18,7 +18,7 @@ func lapseMutants() []smallMutant {
 		{"TrustNewestSource", "the source that was cleaned least counts", mutant.Edit{rules, `cleanedTo = min(cleanedTo, o.CleanedTo)`, ``}, lapseScripts["late-gap"]},
 		{"TrustChangedSource", "a source that has dropped a deletion counts as another one", mutant.Edit{rules, `o.Epoch == c.SourceEpoch && o.Version == from.Version &&`, ``}, run},
 		{"TrustOldHighWatermark", "a cleaner's gap is committed, whatever the high watermark", mutant.Edit{follower, `|| !r.isEligible(state)`, ``}, lapseScripts["old-high-watermark"]},
-		{"KeepEarlierCopy", "an outdated high watermark doesn't mean that records are lost", mutant.Edit{follower, `max(f.HighWatermark, from.Tombstones, from.Markers)`, `f.HighWatermark`}, lapseScripts["old-high-watermark"]},
+		{"KeepEarlierCopy", "an outdated high watermark doesn't mean that records are lost", mutant.Edit{follower, `max(f.HighWatermark, from.Tombstones, from.Markers)`, `f.HighWatermark`}, standbyScripts["restarted-source"]},
 		{"CopyAgainAtAnyGap", "a copy begins again only if a deletion was dropped", mutant.Edit{rules, `since > 0 && from.Tombstones > max(c.End, o.CleanedTo)`, `since > 0`}, run},
 		{"DropDuringCopy", "the cleaner drops no deletion while its log is copied", mutant.Edit{cleaner, `c.log.IsBeingCopied(c.began)`, `false`}, lapseScripts["slow-copy"]},
 		{"KeepValuesDuringCopy", "it still removes old values then", mutant.Edit{cleaner, `if offset < c.keys.get(key) {`, `if offset < c.keys.get(key) && !c.keepDeletions {`}, run},

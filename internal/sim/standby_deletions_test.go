@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/standby"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // TestStandbyDeletions changes leaders in both clusters during copies, while each replica of the
@@ -342,6 +343,40 @@ func (m *pairing) promoteDuringNewCopy() {
 		}
 	}
 	require(strings.Contains(kept, "only in the old copy"), "the old copy isn't kept for good: %v", b.earlierCopies())
+}
+
+// restartSourceDuringNewCopy lets a new copy fetch from a leader whose high watermark is below the
+// end of the old copy. That leader has lost no record, so the old copy must go.
+func (m *pairing) restartSourceDuringNewCopy() {
+	a, b := m.roles()
+	m.newTable()
+	a.configure(table, "min.insync.replicas", 2)
+	m.settle(false)
+	m.calm()
+	m.pause()
+	m.cut = true
+	restarts := m.countRestarts()
+	m.erase(a, "doomed")
+	m.cut = false
+	m.until("the rewind", func() bool { return pair.Rewinds.Read(b.image()) != nil })
+	m.until("its end", func() bool { return pair.Rewinds.Read(b.image()) == nil })
+	m.cut = true
+	leader := a.c.node(a.c.stateOf(table, 0).Leader)
+	a.halt(slices.DeleteFunc(slices.Clone(a.brokers), func(n *raftNode) bool { return n == leader })...)
+	a.stop(leader)
+	log := b.leaderOf(table, 0).Log()
+	outdated := logfile.CheckpointEntry{Partition: log.Partition(), Offset: log.EarlierCopyEnd() - 1}
+	must(vfs.WriteFileAtomic(leader.disk, "logs", logfile.HighWatermarksFile, logfile.EncodeOffsets([]logfile.CheckpointEntry{outdated})))
+	a.boot(leader)
+	require(a.awaitLeader(table, 0).HighWatermark() == outdated.Offset, "the leader knows its high watermark")
+	m.cut = false
+	for had := log.EndOffset(); log.EndOffset() == had; {
+		m.sleep(time.Millisecond)
+	}
+	m.cut = true
+	a.boot(a.brokers...)
+	a.until("full ISRs", a.inSync)
+	m.checkOneRestart(restarts)
 }
 
 // fromOldSource runs a script with a primary that sends no border.Deletions, like 0.6.0.

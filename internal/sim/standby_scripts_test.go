@@ -58,6 +58,7 @@ var standbyScripts = map[string]simulation{
 	"busy-cleaner":      onPair((*pairing).outrunCleaner),
 	"own-follower":      onPair((*pairing).missTombstoneInStandby),
 	"promoted-refill":   onPair((*pairing).promoteDuringNewCopy),
+	"restarted-source":  onPair((*pairing).restartSourceDuringNewCopy),
 	"old-tombstone":     fromOldSource((*pairing).missTombstoneWithOldSource),
 	"slow-copy":         fromOldSource((*pairing).dawdle),
 	"brief-lag":         fromOldSource((*pairing).lagBriefly),
