@@ -544,6 +544,13 @@ func TestFaults(t *testing.T) {
 		}, a + "/__cluster_metadata-0", "metadata-start", Error, "does not start"},
 		{"a file half replaced", func() { put(b+"/recovery-point-offset-checkpoint.tmp", "0\n") }, b + "/recovery-point-offset-checkpoint.tmp", "leftover", Note, "overwrites"},
 		{"a snapshot without numbers", func() { put(a+"/__cluster_metadata-0/bootstrap.checkpoint", "") }, a + "/__cluster_metadata-0/bootstrap.checkpoint", "unknown-file", Error, "does not start"},
+		{"an incomplete batch after bootstrap.checkpoint", func() {
+			b := fixture.Archive(t, "3.9.2-single")["1/data/bootstrap.checkpoint"]
+			put(a+"/bootstrap.checkpoint", string(b)+strings.Repeat("x", 40))
+		}, a + "/bootstrap.checkpoint", "bootstrap", Error, "ignores the bytes"},
+		{"zeros after bootstrap.checkpoint", func() {
+			put(a+"/bootstrap.checkpoint", string(fixture.Archive(t, "3.9.2-single")["1/data/bootstrap.checkpoint"])+strings.Repeat("\x00", 40))
+		}, a + "/bootstrap.checkpoint", "bootstrap", Error, "does not start"},
 		{"a bad bootstrap.checkpoint", func() { put(a+"/bootstrap.checkpoint", "x") }, a + "/bootstrap.checkpoint", "bootstrap", Error, "does not start"},
 	} {
 		t.Run(c.what, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -247,6 +248,29 @@ func (d *logDir) readBootstrap() {
 		if errors.Is(err, fs.ErrPermission) {
 			f.WayOut = letRead
 		}
+		if b, err := d.fs.ReadFile(name, maxBootstrapSize); err == nil && hasIncompleteBatchAfterFooter(b) {
+			f.Kafka, f.Highwater = "ignores the bytes after the footer.", "does not start."
+		}
+	}
+}
+
+// maxBootstrapSize is far more than the features and credentials of a new cluster need.
+const maxBootstrapSize = 16 << 20
+
+// hasIncompleteBatchAfterFooter reports whether a snapshot has only intact batches up to its
+// footer, and then bytes that Kafka takes for the end of the file.
+func hasIncompleteBatchAfterFooter(rest []byte) bool {
+	for batches, atFooter := 0, false; ; batches++ {
+		b, after, _ := record.Next(rest)
+		if b == nil {
+			// Kafka ignores the rest of the header if the length exceeds the file.
+			tooFew := len(rest) <= record.PeekHeader
+			return atFooter && len(rest) > 0 && (tooFew || record.Batch(rest).Size() > len(rest))
+		}
+		if b.Check() != nil {
+			return false
+		}
+		rest, atFooter = after, b.Control() && batches > 0
 	}
 }
 
