@@ -171,6 +171,31 @@ func TestEveryBitFlips(t *testing.T) {
 	}
 }
 
+// TestOffsetFlipsBesideDamage damages one batch, and moves another. The damage hides where the
+// batches after it begin, but in a log without gaps, their neighbors show which one has moved.
+func TestOffsetFlipsBesideDamage(t *testing.T) {
+	firsts := []kafka.Offset{2, 4, 6, 8, 10, 12, 14, 16}
+	for damaged := range firsts {
+		for moved := range firsts {
+			for bit := range 5 {
+				what := fmt.Sprintf("damage in batch %d, and bit %d of the offset of batch %d", damaged, bit, moved)
+				s, l := newUnsyncedSample(t, firsts...)
+				must(t, l.dir.Close(1))
+				d, m := s.batches[damaged], s.batches[moved]
+				must(t, s.fsys.FlipBit(d.file, int64(8*(d.pos+len(d.Batch)-1))), s.fsys.FlipBit(m.file, int64(8*(m.pos+7)+bit)))
+				l = s.start(t)
+				for from := kafka.Offset(0); from >= 0; {
+					from, _ = l.Health().CheckSegment(from, time.Time{}, func(int) error { return nil })
+				}
+				hasMoved := func(d segment.Damage) bool { return d.File == m.file && d.From <= int64(m.pos) && int64(m.pos) < d.To }
+				if isGone := l.EndOffset() <= m.BaseOffset(); !isGone && !slices.ContainsFunc(l.Damage(), hasMoved) {
+					t.Errorf("%s: the moved batch counts as intact; damage %+v", what, l.Damage())
+				}
+			}
+		}
+	}
+}
+
 func (s *sample) start(t *testing.T) *Log {
 	t.Helper()
 	_, l, err := startLogs(s.fsys, s.config)

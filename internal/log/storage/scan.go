@@ -351,12 +351,18 @@ func (v *scanner) checkWritten(b *segment.IntactBatch) (fault string) {
 	if fault := v.judge.Offset(b, next); fault != "" {
 		return fault
 	}
-	mustContinue := v.judge.InRun() && !b.Confirmed
+	mustContinue := v.judge.InRun() && (!b.Confirmed || !v.mayHaveGapBefore(b))
 	overlaps := b.Confirmed && b.First < v.next
 	if p != nil && !p.Confirmed && (overlaps || (lastInDoubt && mustContinue)) {
 		v.dropLast(fmt.Sprintf("the batch ends at offset %d, but the next one begins at %d", p.Next-1, b.First))
 	}
 	return ""
+}
+
+// mayHaveGapBefore reports whether the log may lack the offsets between the last batch and b.
+func (v *scanner) mayHaveGapBefore(b *segment.IntactBatch) bool {
+	gap := border.Span{First: v.next, End: b.First}
+	return b.Legacy || v.border.GapsAreUsual(gap.First, v.compacted) || v.border.Explains(gap)
 }
 
 // checkNeighbors judges an offset that the header index doesn't confirm.
