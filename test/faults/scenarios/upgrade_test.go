@@ -15,7 +15,8 @@ import (
 var older = flag.String("older", "", "the absolute path of an older highwater binary, for TestUpgrade")
 
 // TestUpgrade changes three combined nodes from an older binary to this one, node by node and under
-// load, and back again. Without -older, the older one is built from the last release.
+// load, and back again. Without -short, they are upgraded once more, and then go to Kafka. Without
+// -older, the older one is built from the last release.
 func TestUpgrade(t *testing.T) {
 	newer, err := peer.Binary()
 	if err != nil {
@@ -38,7 +39,7 @@ func TestUpgrade(t *testing.T) {
 			if out, err := exec.Command(previous, append([]string{"storage"}, c.formatArgs(id)...)...).CombinedOutput(); err != nil {
 				t.Fatalf("format node %d: %v\n%s", id, err, out)
 			}
-			c.runWith(id, previous, "server-start", c.Node(id).Config())
+			c.installer(previous)(id)
 		}
 		c.start(ids...)
 		c.expect("brokers", "1,2,3")
@@ -55,14 +56,18 @@ func TestUpgrade(t *testing.T) {
 		}
 		pay()
 
-		for _, binary := range []string{newer, previous} {
+		route := []func(id int){c.installer(newer), c.installer(previous)}
+		if !testing.Short() {
+			route = append(route, c.installer(newer), c.installKafka)
+		}
+		for _, install := range route {
 			for _, id := range ids {
 				c.stop(id)
 				c.progress()
-				c.runWith(id, binary, "server-start", c.Node(id).Config())
+				install(id)
 				c.start(id)
 				c.expect("in-sync orders payments __consumer_offsets __transaction_state", "3 of 3")
-				// Now each binary leads a partition that the other follows.
+				// Now each software leads a partition that the other follows.
 				c.tool("leader-election --election-type preferred --all-topic-partitions")
 				c.expect("state orders", "leader=1 isr=1,2,3; leader=2 isr=1,2,3; leader=3 isr=1,2,3")
 				c.progress()
@@ -71,4 +76,16 @@ func TestUpgrade(t *testing.T) {
 		}
 		finish()
 	})
+}
+
+// installer returns a function that gives a stopped node a binary of Highwater.
+func (c *cluster) installer(binary string) func(id int) {
+	return func(id int) { c.runWith(id, binary, "server-start", c.Node(id).Config()) }
+}
+
+// installKafka gives a stopped node to Kafka, with the same file.
+func (c *cluster) installKafka(id int) {
+	e := c.places[id]
+	e.Software = peer.Kafka
+	c.Open(e)
 }
