@@ -164,7 +164,7 @@ together: ## all features at once: in the simulator, and in the history test wit
 	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -together -each-fault 3
 	$(long) ./test/faults/chaos -seed $(SEED) -run 'TestHistory$$' -together -tiered -each-fault 3
 
-unfriendly: ## kills, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
+unfriendly: ## kills, power failures, bad clients, an upgrade from the last release and the way back, with a standby and with S3; 35 minutes
 	$(long) ./test/faults/unfriendly -seed $(SEED) -parallel 2 -duration 30m $(ARGS)
 
 extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour

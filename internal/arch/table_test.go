@@ -282,7 +282,7 @@ var packages = []row{
 	{"test/zookeeper", tool, "test/manual test/peer"},
 	{"test/tiered", tool, "test/manual test/peer internal/objstore/objstoretest internal/tiered internal/testkit/fixture"},
 	{"test/standby", tool, "test/manual test/peer internal/security/tlsconf/tlstest"},
-	{"test/faults/unfriendly", tool, "test/peer internal/security/tlsconf/tlstest"},
+	{"test/faults/unfriendly", tool, "test/peer test/rig internal/security/tlsconf/tlstest"},
 	{"test/faults/power", tool, "test/peer test/rig"},
 	{"test/backup", tool, "test/peer internal/objstore/objstoretest"},
 	{"test/upgrade", tool, "internal/cluster/controller internal/mirror internal/partition/replica test/peer internal/testkit/fixture internal/transport/freeport"},

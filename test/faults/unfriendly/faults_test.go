@@ -38,10 +38,14 @@ func (w *world) suffer() {
 }
 
 // killSome kills one node, or sometimes two or all, and starts them again. S3 may fail meanwhile.
+// If all nodes have this release, every other kill is a power failure, mostly of the whole site.
 func (s *site) killSome() {
 	w := s.w
-	count, staysDown := pick(w.random, 1, 1, 1, 1, 1, 1, 2, 3), w.random.IntN(2) == 0
-	staysDown = staysDown && count == 1
+	count, losesPower := pick(w.random, 1, 1, 1, 1, 1, 1, 2, 3), w.upgraded && w.random.IntN(2) == 0
+	if losesPower {
+		count = pick(w.random, 1, 2, 3, 3, 3)
+	}
+	staysDown := count == 1 && w.random.IntN(2) == 0
 	if staysDown {
 		s.await("doctor") // otherwise the others may be too few
 	}
@@ -56,9 +60,15 @@ func (s *site) killSome() {
 		victims = append(victims, s.Nodes[i])
 	}
 	must.Succeed(w.t, w.checkHealth())
-	s.Kill(victims...)
+	event := "killed node"
+	if losesPower {
+		event = "cut the power of node"
+		s.cutPower(victims)
+	} else {
+		s.Kill(victims...)
+	}
 	for _, n := range victims {
-		w.note("killed node", s.name, n.ID())
+		w.note(event, s.name, n.ID())
 		w.saveOutput(n)
 	}
 	if staysDown {

@@ -23,6 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
+	"github.com/highwater/highwater/test/rig"
 )
 
 // site is a cluster. Applications log in on the listener APPS, over TLS. Nodes, controllers and a
@@ -32,7 +33,8 @@ type site struct {
 	w                   *world
 	name                string
 	appAddrs, nodeAddrs []string
-	admin               *kadm.Client // of the user auditor
+	admin               *kadm.Client        // of the user auditor
+	volumes             map[int]*rig.Volume // by node id
 }
 
 const (
@@ -59,10 +61,11 @@ func (w *world) startSite(name string, firstID, nodes int, properties ...string)
 	home, err := os.MkdirTemp(w.t.ArtifactDir(), name)
 	must.Succeed(w.t, err)
 	stores := append(w.trustStore(), "ssl.keystore.type=PEM", "ssl.keystore.location="+w.authority.Issue(w.t, "node").File)
-	s := &site{w: w, name: name, Cluster: peer.NewCluster(w.t, nodes, peer.Options{
+	s := &site{w: w, name: name, volumes: w.newVolumes(home, firstID, nodes)}
+	s.Cluster = peer.NewCluster(w.t, nodes, peer.Options{
 		Software: peer.Highwater, Binary: binary, Home: home, ID: firstID, ClusterID: name + strings.Repeat("A", 18),
 		Properties: []string{fmt.Sprint("min.insync.replicas=", min(nodes, 2)), fmt.Sprint("default.replication.factor=", nodes)},
-	})}
+	})
 	link := "highwater.standby.client.config=" + w.file(append(stores, "security.protocol=SSL")...)
 	ports, err := freeport.Find(2 * nodes)
 	must.Succeed(w.t, err)
@@ -189,6 +192,9 @@ func (s *site) replace(n peer.Node, binary string) {
 	})
 	s.Stop(n)
 	s.w.saveOutput(n)
+	if left, _ := filepath.Glob(filepath.Join(n.Data(), ".highwater-journal-*")); left != nil {
+		t.Fatalf("a clean stop has left %v, which the last release would ignore", left)
+	}
 	s.Start(s.Reinstall(n, binary))
 	must.Succeed(t, <-rolled)
 	s.w.note("replaced binary", s.name, n.ID(), filepath.Base(binary))

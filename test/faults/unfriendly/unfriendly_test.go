@@ -4,6 +4,7 @@ package unfriendly
 
 import (
 	"flag"
+	"log"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
+	"github.com/highwater/highwater/test/rig"
 )
 
 var (
@@ -20,7 +22,16 @@ var (
 	seed     = flag.Uint64("seed", 1, "chooses the faults")
 )
 
-func init() { flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how long a wait may take") }
+func TestMain(m *testing.M) {
+	flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how long a wait may take")
+	flag.Parse()
+	if *duration > 0 {
+		if err := rig.IsolateMounts(); err != nil {
+			log.Fatal(err)
+		}
+	}
+	m.Run()
+}
 
 const compactedTopic = "prices"
 
@@ -48,6 +59,7 @@ type world struct {
 	s3        *peer.S3 // nil unless the topics are tiered
 	backup    *backup
 	down      peer.Node // the process that the test keeps down, or nil
+	upgraded  bool      // all nodes have this release
 
 	ledger  *ledger
 	apps    []*application // those that run
@@ -126,11 +138,13 @@ func (w *world) upgrade(until float64) {
 	standbyFirst := slices.Clone(w.sites)
 	slices.Reverse(standbyFirst)
 	w.install(w.releases.Newer, standbyFirst, until)
+	w.upgraded = true
 	w.backup.restart()
 }
 
 // downgrade follows "Go back" in docs/operations/maintenance/upgrade.md.
 func (w *world) downgrade(until float64) {
+	w.upgraded = false
 	w.install(w.releases.Older, w.sites, until)
 	w.releases.Install(w.releases.Older)
 	w.backup.restart()
