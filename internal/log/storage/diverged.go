@@ -71,10 +71,44 @@ const DivergedSuffix = ".diverged"
 func (l *Log) MayHaveSavedRecords() bool {
 	entries, err := l.fs.List(l.Path())
 	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		isAside := strings.Contains(e.Name(), logfile.LogSuffix+logfile.AsideSuffix) && !strings.Contains(e.Name(), EarlierCopyInfix)
-		isTail := strings.HasSuffix(e.Name(), DivergedSuffix) && !strings.Contains(e.Name(), CrashInfix)
-		return isAside || isTail
+		return isSaved(e.Name()) && !strings.Contains(e.Name(), CrashInfix)
 	})
+}
+
+func isSaved(name string) bool {
+	isAside := strings.Contains(name, logfile.LogSuffix+logfile.AsideSuffix) && !strings.Contains(name, EarlierCopyInfix)
+	return isAside || strings.HasSuffix(name, DivergedSuffix)
+}
+
+// TakeOutSavedRecords durably moves the files with such records to a new …-stray directory, and
+// returns its name. The log can then be deleted. After an error it may still have some, as it does
+// if its directory is a link to another disk.
+func (l *Log) TakeOutSavedRecords(unique [16]byte) (name string, _ error) {
+	name = logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix)
+	from, to := l.Path(), l.dir.path+"/"+name
+	entries, err := l.fs.List(from)
+	if err == nil {
+		err = l.fs.Mkdir(to)
+	}
+	if err != nil {
+		return "", err
+	}
+	if err := l.fs.SyncDir(l.dir.path); err != nil {
+		return "", l.dir.fail(err)
+	}
+	for _, e := range entries {
+		if !isSaved(e.Name()) {
+			continue
+		}
+		if err := l.fs.Rename(from+"/"+e.Name(), to+"/"+e.Name()); err != nil {
+			_ = l.fs.Remove(to) // it stays unless it is empty
+			return "", err
+		}
+	}
+	if err := l.fs.SyncDir(to); err != nil {
+		return "", l.dir.fail(err)
+	}
+	return name, nil
 }
 
 func (l *Log) saveTail(dir, name string, from kafka.Offset) error {

@@ -567,6 +567,21 @@ func TestFaults(t *testing.T) {
 	}
 }
 
+// A replica that has moved leaves only its saved records behind, and may return to that directory.
+func TestStrayWithoutSegments(t *testing.T) {
+	const stray = "1/data/stream-2.0123456789abcdef0123456789abcdef-stray"
+	m := unpack(t, "single-4.4-torn", "1/data")
+	if err := m.Mkdir(stray); err != nil {
+		t.Fatal(err)
+	}
+	putFile(t, m, stray+"/00000000000000000003.to-4.epoch-1.acks-1.diverged", nil)
+	for _, f := range runCheck(t, m, "1/data").Findings {
+		if strings.HasPrefix(f.File, stray) && f.Severity != Note {
+			t.Errorf("%+v", f)
+		}
+	}
+}
+
 // Kafka ignores the names in partition.metadata, so it finds the partition's topic.
 func TestOtherNamesInPartitionMetadata(t *testing.T) {
 	const file = "1/data/stream-2/partition.metadata"

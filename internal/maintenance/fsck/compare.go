@@ -355,6 +355,9 @@ func (p *partition) finish() {
 
 // noSegments adds a finding about a partition without any segments.
 func (p *partition) noSegments() {
+	if p.dir.Kind == logfile.Stray { // a replica that moves leaves only its saved records there
+		return
+	}
 	severity := Note
 	text := "no segment: nothing was written yet"
 	if last := max(p.recoveryPoint, p.highWatermark); last > max(p.logStart, 0) {

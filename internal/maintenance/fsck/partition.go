@@ -383,7 +383,7 @@ func (p *partition) readPartitionMetadata() {
 	b, err := p.fs.ReadFile(name, logfile.MaxMetaSize)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if p.zooKeeper || p.meta || p.dir.Kind == logfile.Deleted {
+		if p.zooKeeper || p.meta || p.dir.Kind == logfile.Deleted || p.dir.Kind == logfile.Stray {
 			return
 		}
 		p.findings.add(Warning, p.path, "partition-metadata", "treats the partition as stray: it renames the directory to …-stray, no longer serves it, and never removes it.", "%s is missing", logfile.PartitionMetadataFile).

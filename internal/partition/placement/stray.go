@@ -92,12 +92,17 @@ func (s *Dirs) Delete(d *Dir, l *storage.Log) {
 	s.opts.Removed(d.Dir, name, delay)
 }
 
-// DeleteMoved deletes a log whose partition lives on elsewhere. It sets one with saved records
-// aside, because a move doesn't copy those.
+// DeleteMoved deletes a log whose partition lives on elsewhere. Its saved records stay in a stray
+// directory, because a move doesn't copy those. If they can't be taken out, the whole log stays.
 func (s *Dirs) DeleteMoved(d *Dir, l *storage.Log) {
 	if d.Online() && l.MayHaveSavedRecords() {
-		s.MarkStray("partition", d, l, fmt.Errorf("it has moved without its %s or %s files, so remove it when you have read them", storage.DivergedSuffix, logfile.AsideSuffix))
-		return
+		why := fmt.Errorf("it has moved without its %s or %s files, so remove it when you have read them", storage.DivergedSuffix, logfile.AsideSuffix)
+		name, err := l.TakeOutSavedRecords(s.opts.Unique())
+		if err != nil {
+			s.MarkStray("partition", d, l, fmt.Errorf("%w (its segments stay too: %w)", why, err))
+			return
+		}
+		s.opts.Note("partition set aside as stray", l.Partition(), fmt.Errorf("%w: they are now in %s/%s", why, d.Path(), name))
 	}
 	s.Delete(d, l)
 }

@@ -6,19 +6,25 @@ package replica
 // be missing.
 
 import (
+	"bytes"
 	"errors"
+	"io/fs"
 	"maps"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/storage"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/effort"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // deletion tests one row.
@@ -457,12 +463,12 @@ func TestMovesKeepSavedTails(t *testing.T) {
 		_, err := m.replica(0).Log().SaveTail(10)
 		m.must(err)
 		act(m)
-		if !slices.Equal(m.names(), want) {
+		if !slices.Equal(slices.Sorted(slices.Values(m.names())), want) {
 			t.Errorf("directories %q, want %q", m.names(), want)
 		}
 	}
-	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-stray")
-	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-stray", "/b/t-0")
+	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-delete", "/a/t-0-stray")
+	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-delete", "/a/t-0-stray", "/b/t-0")
 	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
 }
 
@@ -477,14 +483,51 @@ func TestMovesKeepAsideFiles(t *testing.T) {
 			m.must(err)
 			m.must(w.Close())
 			act(m)
-			if !slices.Equal(m.names(), want) {
+			if !slices.Equal(slices.Sorted(slices.Values(m.names())), want) {
 				t.Errorf("%s: directories %q, want %q", suffix, m.names(), want)
 			}
 		}
 	}
-	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-stray")
-	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-stray", "/b/t-0")
+	f(func(m *mover) { m.set.removeReplica(m.replica(0)) }, "/a/t-0-delete", "/a/t-0-stray")
+	f(func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() }, "/a/t-0-delete", "/a/t-0-stray", "/b/t-0")
 	f(func(m *mover) { m.commit(&schema.RemoveTopicRecord{TopicID: m.replica(0).topicID}) }, "/a/t-0-delete")
+}
+
+// One failover with acks=1 leaves such a file. A later move must still free the log's space.
+func TestMovesKeepOnlySavedRecords(t *testing.T) {
+	f := func(otherDisk bool, act func(*mover)) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(20)))
+		name, err := m.replica(0).Log().SaveUncommitted(10, storage.EarlyAcksInfix)
+		m.must(err)
+		want, err := m.fsys.ReadFile(name, 1<<20)
+		m.must(err)
+		m.fsys.SetFault(func(op memfs.Op) error {
+			if otherDisk && op.Kind == memfs.OpRename && strings.Contains(op.Name, storage.DivergedSuffix) {
+				return syscall.EXDEV
+			}
+			return nil
+		})
+		act(m)
+		if got := m.segments("/a/t-0.", "-stray"); (got != "") != otherDisk {
+			t.Errorf("the stray directory has %d bytes in segments", len(got))
+		}
+		afterCrash := m.fsys.Crash(rand.New(rand.NewPCG(1, 0)))
+		dirs, err := afterCrash.List("/a")
+		m.must(err)
+		strays := slices.DeleteFunc(dirs, func(e fs.DirEntry) bool { return !strings.HasSuffix(e.Name(), "-stray") })
+		if len(strays) != 1 {
+			t.Fatalf("directories %q", m.names())
+		}
+		if got, err := afterCrash.ReadFile("/a/"+strays[0].Name()+"/"+path.Base(name), 1<<20); !bytes.Equal(got, want) {
+			t.Errorf("%d of %d bytes are saved: %v", len(got), len(want), err)
+		}
+	}
+	reassign := func(m *mover) { m.set.removeReplica(m.replica(0)) }
+	f(false, reassign)
+	f(false, func(m *mover) { m.must(m.set.AlterDir(t0, m.replica(0).partition, "/b")); m.finish() })
+	f(true, reassign)
 }
 
 // A log that has failed can't be closed cleanly. It must give up its name all the same, or the
@@ -497,7 +540,7 @@ func TestFailedLogWithSavedTailMovesAway(t *testing.T) {
 	m.must(err)
 	r.Fail(r.Log().FailCopy(logfile.CorruptAt(r.Log().Path(), -1, "damaged")))
 	m.set.removeReplica(r)
-	if want := []string{"/a/t-0-stray"}; !slices.Equal(m.names(), want) || m.set.dirs.Log(r.partition) != nil {
+	if want := []string{"/a/t-0-delete", "/a/t-0-stray"}; !slices.Equal(slices.Sorted(slices.Values(m.names())), want) || m.set.dirs.Log(r.partition) != nil {
 		t.Errorf("directories %q, want %q and no open log", m.names(), want)
 	}
 }
