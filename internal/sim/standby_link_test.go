@@ -85,7 +85,7 @@ func (s *side) observe(old *metadata.Image) {
 	}
 	for t := range s.image().Topics() {
 		for id, p := range t.Partitions() {
-			if p.LastUnclean != 0 {
+			if p.LastUnclean != 0 || p.Recovery == metadata.Recovering { // the second is an undelete
 				s.unclean[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
 			}
 		}
