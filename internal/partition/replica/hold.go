@@ -7,8 +7,8 @@ package replica
 //  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
 //     no limit. It needs the catalogue, and for an empty log also the store.
 //  3. An unclean election that somebody has asked for accepts the loss, for that leader. That
-//     counts once the catalogue shows that rule 4 doesn't apply, or has been unreadable for a
-//     while. highwater tiered resume accepts the loss too.
+//     counts once the catalogue shows that rule 4 doesn't apply, or while that leader has long
+//     failed to read it. highwater tiered resume accepts the loss too.
 //  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
 //     uploads asks for a higher one, as in newer_log.go. Otherwise they would pass for its own.
 
@@ -34,9 +34,10 @@ var errComparing = kerr.KafkaStorageError.With("The new leader is comparing its 
 // Hold says whether the leader of a tiered partition takes writes. It belongs to one time as the
 // leader, so a comparison that began before that time can't change it.
 type Hold struct {
-	elected  bool // by an unclean election of rule 3
-	accepted atomic.Bool
-	refusal  atomic.Pointer[kerr.Error] // nil if writes go on
+	elected        bool // by an unclean election of rule 3, and not known to fall under rule 4
+	electionCounts atomic.Bool
+	accepted       atomic.Bool                // by a resume
+	refusal        atomic.Pointer[kerr.Error] // nil if writes go on
 }
 
 // Refuse makes writes fail with a text, unless the loss is accepted.
@@ -45,10 +46,10 @@ func (h *Hold) Refuse(text string) { h.refusal.Store(kerr.KafkaStorageError.With
 // Release lets writes go on.
 func (h *Hold) Release() { h.refusal.Store(nil) }
 
-// AcceptIfElected lets the election of rule 3 take effect. h may be nil.
-func (h *Hold) AcceptIfElected() {
-	if h != nil && h.elected {
-		h.accepted.Store(true)
+// SetElectionCounts says whether an election of rule 3 has an effect. h may be nil.
+func (h *Hold) SetElectionCounts(counts bool) {
+	if h != nil {
+		h.electionCounts.Store(h.elected && counts)
 	}
 }
 
@@ -62,7 +63,7 @@ func (h *Hold) Refuses() bool {
 }
 
 func (h *Hold) refusalUnlessAccepted() *kerr.Error {
-	if h == nil || h.accepted.Load() {
+	if h == nil || h.accepted.Load() || h.electionCounts.Load() {
 		return nil
 	}
 	return h.refusal.Load()
@@ -143,7 +144,7 @@ func (r *Replica) considerHold(image *metadata.Image, p *metadata.Partition) {
 	if stays := leads && p.LeaderEpoch <= epoch+1; stays || r.set.opts.Remote == nil || !r.Log().Tier().On() {
 		return
 	}
-	h := &Hold{elected: r.electionAcceptsLoss(image, p)}
+	h := &Hold{elected: r.electionAcceptsLoss(image, p) && !r.isBehindUploads(p.LeaderEpoch)}
 	if !r.knownComplete(p) || r.isBehindUploads(p.LeaderEpoch) {
 		s.inSync = false
 		h.refusal.Store(errComparing)

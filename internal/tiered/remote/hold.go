@@ -19,6 +19,7 @@ import (
 type comparison struct {
 	hold *replica.Hold
 
+	failedReads int // of the catalogue
 	catalogRead bool
 	listed      bool         // the catalogue has segments of the partition
 	end         kafka.Offset // of those that go on after the log, or 0
@@ -54,14 +55,24 @@ func (m *Manager) compareWithCatalog(t *task, h *replica.Hold) bool {
 		return false
 	}
 	end, uploadedEpoch := k.EndAhead(k.epochs, epoch)
-	if repeatsEpoch := end > 0 && uploadedEpoch >= epoch; !repeatsEpoch {
-		h.AcceptIfElected()
-	}
+	repeatsEpoch := end > 0 && uploadedEpoch >= epoch
+	h.SetElectionCounts(!repeatsEpoch)
 	m.updateComparison(t, h, func(c *comparison) { c.catalogRead, c.listed, c.end = true, len(k.Segments) > 0, end })
 	if end > 0 {
 		t.replica.PassEpoch(m.o.Now(), h, uploadedEpoch)
 	}
 	return !h.Refuses()
+}
+
+// noteFailedRead lets an unclean election count if its leader can't get at the catalogue. Failures
+// from before its time don't count, because the catalogue may have got a leader together with it.
+func (m *Manager) noteFailedRead(t *task, h *replica.Hold) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c := t.comparisonLocked(h); c != nil && !c.catalogRead {
+		c.failedReads++
+		h.SetElectionCounts(c.failedReads >= quietFailures)
+	}
 }
 
 // compareWithStore begins to ask the store, if the leader of an empty log needs its answer.

@@ -135,3 +135,37 @@ func TestComparisonDoesNotWaitForReadBacks(t *testing.T) {
 		t.Error("it takes no writes")
 	}
 }
+
+// One command often elects the leaders of the catalogue too, and they need a moment.
+func TestUncleanLeaderCountsOnlyItsOwnAttempts(t *testing.T) {
+	l := electUncleanly(t)
+	l.topic.err = errors.New("no leader")
+	for range 2 * quietFailures {
+		l.round(t.Context(), l.shards[0], nil)
+	}
+	l.rounds(t, 1)
+	if l.takesWrites() {
+		t.Error("it takes writes after one attempt")
+	}
+}
+
+// The catalogue may fail before or after it has shown the epoch. Kafka's controllers don't answer
+// the request for a higher one.
+func TestRepeatedEpochOutweighsOutage(t *testing.T) {
+	f := func(reads ...error) {
+		t.Helper()
+		l := electUncleanly(t)
+		l.list(tiered.Segment{ID: kafka.UUID{1}, Last: 9, Size: 1, Epochs: []tiered.Epoch{{Epoch: 3}}})
+		for _, l.topic.err = range reads {
+			l.rounds(t, quietFailures+1)
+			l.task.replica.Tick(l.now.Add(time.Hour))
+		}
+		if l.takesWrites() || l.asked != 3 {
+			t.Errorf("after %v: takes writes: %v; asks to pass epoch %d", reads, l.takesWrites(), l.asked)
+		}
+	}
+	outage := errors.New("no leader")
+	f(nil, outage)
+	f(outage, nil)
+	f(outage, nil, outage)
+}

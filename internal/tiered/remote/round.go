@@ -32,11 +32,10 @@ func (m *Manager) round(ctx context.Context, s *shard, tasks []*task) {
 		}
 		for i, t := range tasks {
 			if !m.hasCatalog() { // it lists nothing, and may never be created
+				holds[i].SetElectionCounts(true)
 				m.updateComparison(t, holds[i], func(c *comparison) { c.catalogRead = true })
 			}
-			if s.failures > quietFailures || !m.hasCatalog() {
-				holds[i].AcceptIfElected()
-			}
+			m.noteFailedRead(t, holds[i])
 			log := t.replica.Log()
 			m.noteBacklog(t, log.Tier().Backlog(log.Tier().Uploaded(), m.o.Now()))
 			m.locked(func() { t.findings.NoCatalog = s.failures > quietFailures })
