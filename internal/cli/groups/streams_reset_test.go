@@ -123,7 +123,7 @@ func TestStreamsResetSparesOtherApplications(t *testing.T) {
 	for _, name := range []string{"app-v2-s-changelog", "app-v20-changelog", "in"} {
 		v.Create(name)
 	}
-	for _, group := range []string{"app", "app-v2"} {
+	for _, group := range []string{"app", "app-v2", "app-v20"} { // a topic of app-v20 would need a store's name
 		if status, out := v.Run(t.Context(), RunStreamsReset, nil, "--application-id", group, "--input-topics", "in", "--internal-topics", "none"); !strings.Contains(out, "Done.") {
 			t.Fatalf("the commit for %s ended with %d and printed\n%s", group, status, out)
 		}

@@ -70,7 +70,8 @@ func (r *streamsReset) spareOthers(topics []string) ([]string, error) {
 	return slices.DeleteFunc(topics, func(name string) bool {
 		owner := r.id
 		for _, g := range groups {
-			if len(g.Group) > len(owner) && looksInternal(g.Group, name) {
+			rest, ok := strings.CutPrefix(name, g.Group+"-")
+			if ok && len(g.Group) > len(owner) && mayFollowID(rest) {
 				owner = g.Group
 			}
 		}
@@ -87,13 +88,16 @@ func isGenerated(name string) bool {
 	return word == "KSTREAM" || word == "KTABLE" || word == "COGROUPKSTREAM"
 }
 
+// mayFollowID reports whether the rest of a topic that looks internal still has the name of a store
+// or an operator.
+func mayFollowID(rest string) bool { return isGenerated(rest) || internalSuffix().MatchString(rest) }
+
 // hasOneOwner applies rule 2 to a topic that looks internal. A longer id would take at least the
-// next word, and must leave the name of a store or an operator.
+// next word.
 func hasOneOwner(application, topic string) bool {
 	name := strings.TrimPrefix(topic, application+"-")
 	_, shorter, _ := strings.Cut(name, "-")
-	fitsLongerID := isGenerated(shorter) || internalSuffix().MatchString(shorter)
-	return isGenerated(name) || !fitsLongerID
+	return isGenerated(name) || !mayFollowID(shorter)
 }
 
 // usedTopics returns the topics for rule 3. A streams group has them in its topology. Other groups
