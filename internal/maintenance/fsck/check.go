@@ -307,7 +307,7 @@ func (c *Check) cross() {
 			case p.meta || p.dir.Kind == logfile.Deleted:
 				continue
 			case p.dir.Kind == logfile.Stray:
-				p.findings.add(Note, p.path, "stray-dir", "loads it, does not serve it, and never removes it.", "a partition that was not in the metadata, with offsets %d to %d", p.forecast.StartOffset, p.forecast.EndOffset).
+				p.findings.add(Note, p.path, "stray-dir", "loads it, does not serve it, and never removes it.", "%s", p.describeStray()).
 					WayOut = "remove it if nobody needs its records."
 				continue
 			case p.dir.Kind == logfile.Future:
@@ -351,6 +351,14 @@ func duplicate(p, other *partition) {
 		f.Text += ". Only this copy is damaged"
 		f.WayOut = "move the damaged copy, " + p.path + ", elsewhere. Keep it, because it may have records that the other lacks."
 	}
+}
+
+// describeStray must not make the directory of a moved replica's saved records look empty.
+func (p *partition) describeStray() string {
+	if p.forecast.EndOffset <= p.forecast.StartOffset {
+		return "what a replica has left behind; its log is empty, but any .diverged or .aside files in it have records"
+	}
+	return fmt.Sprintf("a partition that was not in the metadata, with offsets %d to %d", p.forecast.StartOffset, p.forecast.EndOffset)
 }
 
 // stray reports whether Kafka will rename a partition's directory to …-stray. It adds a finding

@@ -576,7 +576,7 @@ func TestStrayWithoutSegments(t *testing.T) {
 	}
 	putFile(t, m, stray+"/00000000000000000003.to-4.epoch-1.acks-1.diverged", nil)
 	for _, f := range runCheck(t, m, "1/data").Findings {
-		if strings.HasPrefix(f.File, stray) && f.Severity != Note {
+		if strings.HasPrefix(f.File, stray) && (f.Severity != Note || strings.Contains(f.Text, "with offsets")) {
 			t.Errorf("%+v", f)
 		}
 	}
