@@ -102,7 +102,7 @@ func (m *Manager) prefix(ctx context.Context, id tiered.Partition, q replica.Pre
 }
 
 // readRow has the segments that a follower has read back in a row. They count for finalAnswerLife
-// after the last one.
+// after the last attempt that has added one. A call that times out takes that long by itself.
 type readRow struct {
 	ids []kafka.UUID
 	at  time.Time
@@ -121,17 +121,21 @@ func (m *Manager) readBackOwn(ctx context.Context, id tiered.Partition, v *tiere
 		row = readRow{}
 	}
 	row.ids = slices.Clip(row.ids) // the question for an earlier position may still be running
-	return checkRange(ctx, v, from, end, func(ctx context.Context, seg *tiered.Segment) error {
+	had := len(row.ids)
+	err := checkRange(ctx, v, from, end, func(ctx context.Context, seg *tiered.Segment) error {
 		if slices.Contains(row.ids, seg.ID) {
 			return nil
 		}
 		if err := m.readBack(ctx, seg); err != nil {
 			return err
 		}
-		row = readRow{append(row.ids, seg.ID), m.o.Now()}
-		m.skipReads.put(id.Key(), row, 0)
+		row.ids = append(row.ids, seg.ID)
 		return nil
 	})
+	if len(row.ids) > had {
+		m.skipReads.put(id.Key(), readRow{row.ids, m.o.Now()}, 0)
+	}
+	return err
 }
 
 // leaderView returns the view of a log that ends with a record.

@@ -19,13 +19,17 @@ import (
 type threeSegments struct {
 	tiered.Store
 	batches    [3]record.Batch
-	middle     error // for the segment with offset 1
-	snapshot   error // for that of the last segment
+	middle     error  // for the segment with offset 1
+	hang       func() // before that answer, or nil
+	snapshot   error  // for that of the last segment
 	downloaded []kafka.Offset
 }
 
 func (s *threeSegments) Verify(_ context.Context, seg *tiered.Segment) error {
 	if seg.Start == 1 {
+		if s.hang != nil {
+			s.hang()
+		}
 		return s.middle
 	}
 	return nil
@@ -81,4 +85,9 @@ func TestRetriedSkipDoesNotDownloadTheLogAgain(t *testing.T) {
 	f("while a segment is missing", time.Hour, tiered.ErrMissing)
 	store.middle = nil
 	f("when it is restored", time.Second, nil, 0, 1)
+
+	store.middle, store.hang = failure, func() { l.now = l.now.Add(finalAnswerLife) }
+	f("when a call times out", time.Hour, failure, 0)
+	f("right after that", time.Second, failure)
+	f("when the store has hung for longer", time.Second, failure, 0)
 }
