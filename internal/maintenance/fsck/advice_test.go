@@ -190,6 +190,9 @@ func repairs() []repair {
 		{"restore the directory before the next start", remove(quorum), restore(quorum)},
 		{"remove it if nobody needs", func(p *patient) { p.restore(txn, txn+"."+strings.Repeat("0", 32)+"-stray") }, remove(txn + "." + strings.Repeat("0", 32) + "-stray")},
 		{"Give it its old name again", func(p *patient) { p.must(p.fs.Rename(txn, adviceDir+"/x-0")) }, func(p *patient) { p.must(p.fs.Rename(adviceDir+"/x-0", txn)) }},
+		{"If it has records of", func(p *patient) {
+			p.restore(adviceDir+"/__consumer_offsets-0/partition.metadata", txn+"/partition.metadata")
+		}, restore(txn + "/partition.metadata")},
 		{"restore directory.id=", func(p *patient) { p.replace(meta, "directory.id=.*", secondID) }, restore(meta)},
 		{"if the partition had records", remove(txn), restore(txn)},
 		{"Otherwise restore the file with its old", remove(meta), restore(meta)},

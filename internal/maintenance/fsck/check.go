@@ -384,8 +384,12 @@ func (c *Check) stray(p *partition) bool {
 	case c.NodeID >= 0 && !s.HasReplica(c.NodeID):
 		p.findings.add(Warning, p.path, "stray", kafka, "according to the metadata, the replicas of the partition are on %v, but this is node %d", s.Replicas, c.NodeID)
 	case t.Name != p.dir.Partition.Topic:
-		p.findings.add(Error, p.path, "topic-id", "serves it under the directory's name, but refuses requests that use the topic id.", "its id is that of the topic %s", t.Name).
-			WayOut = "the directory was renamed. Give it its old name again."
+		f := p.findings.add(Error, p.path, "topic-id", "serves it under the directory's name, but refuses requests that use the topic id.", "its id is that of the topic %s", t.Name)
+		f.WayOut = "the directory was renamed. Give it its old name again."
+		if named := c.image.Topic(p.dir.Partition.Topic); named != nil {
+			f.Kafka = "starts, but leaves it offline, and some other partitions too."
+			f.WayOut = fmt.Sprintf("if the directory was renamed, give it its old name again. If it has records of %s, put the id %s into its %s.", named.Name, named.ID, logfile.PartitionMetadataFile)
+		}
 		return false
 	default:
 		return false

@@ -503,7 +503,7 @@ func TestFaults(t *testing.T) {
 		{"a bad partition.metadata", func() { put(part+"/partition.metadata", "version: 7\ntopic_id: x") }, part + "/partition.metadata", "partition-metadata", Error, "offline"},
 		{"another topic's id", func() {
 			put(part+"/partition.metadata", string(getFile(t, m, a+"/__consumer_offsets-0/partition.metadata")))
-		}, part, "topic-id", Error, "serves it"},
+		}, part, "topic-id", Error, "leaves it offline"},
 		{"nobody's id", func() { put(part+"/partition.metadata", "version: 0\ntopic_id: "+kafka.UUID{1, 2, 3}.String()) }, part, "stray", Warning, "-stray"},
 		{"a bad number in the high watermarks", func() { put(a+"/replication-offset-checkpoint", "0\n1\nt 0 2<8\n") }, a + "/replication-offset-checkpoint", "checkpoint", Error, "serves none"},
 		{"a bad number in the cleaner's offsets", func() { put(a+"/cleaner-offset-checkpoint", "0\n1\nt x 2\n") }, a + "/cleaner-offset-checkpoint", "checkpoint", Error, "compact"},

@@ -55,14 +55,9 @@ func (f *forecast) refusal() string {
 	return ""
 }
 
-// unserved reports whether Kafka will start without serving any partition.
-func (f *forecast) unserved() bool {
-	for _, x := range f.Findings {
-		if strings.HasPrefix(x.Kafka, "starts, but serves none") {
-			return true
-		}
-	}
-	return false
+// predicts reports whether a finding says that Kafka does something.
+func (f *forecast) predicts(prefix string) bool {
+	return slices.ContainsFunc(f.Findings, func(x finding) bool { return strings.HasPrefix(x.Kafka, prefix) })
 }
 
 // TestForecast randomly damages recorded data directories and starts Kafka on them. Kafka should
@@ -138,8 +133,9 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000
 			t.Errorf("seed %d: %s: %s\n  Kafka: %.1500v\n  fsck: %q", seed, name, done, err, refusal)
 			continue
 		}
-		if says.unserved() {
-			for p := range want {
+		none, some := says.predicts("starts, but serves none"), says.predicts("starts, but leaves it offline")
+		for p := range want {
+			if none || (some && got[p] == "offline") { // Kafka stops at that one, in the order of a hash map
 				want[p] = "offline"
 			}
 		}
