@@ -124,11 +124,16 @@ func (m *pairing) difference() string {
 	return ""
 }
 
+func (m *pairing) existsOnEitherSide(id kafka.TopicID) bool {
+	return m.sides[0].image().TopicByID(id) != nil || m.sides[1].image().TopicByID(id) != nil
+}
+
 // saved returns the bytes of all saved tails, and of the topics that are kept for good.
 func (m *pairing) saved() string {
 	all := []byte(m.copiedAway)
 	for _, p := range m.allBrokers() {
-		if p.serves() {
+		// A log that goes after the plan of an undelete leaves its partition to an operator.
+		if p.serves() && !slices.ContainsFunc(p.broker.dir().Kept().Topics(), m.existsOnEitherSide) {
 			dir := p.broker.dir()
 			dir.Space().SetFull(true)
 			for range dir.Kept().Topics() {

@@ -276,7 +276,7 @@ func (m *pairing) transact() (end func(open bool)) {
 	m.put(a, stream, 0, batchOf(o, m.Now, []byte{}, nil))
 	return func(open bool) {
 		a, _ := m.roles()
-		l := a.leaderOf(stream, 0).Log()
+		l := a.awaitLeader(stream, 0).Log()
 		require(l.LastStableOffset(l.EndOffset()) < l.EndOffset() == open, "the transaction should be open: %v", open)
 		m.put(a, stream, 0, record.MarkerBatch(0, kafka.NoLeaderEpoch, m.Now.UnixMilli(), id, o.ProducerEpoch, record.Marker{Type: record.Commit}))
 	}

@@ -595,6 +595,7 @@ func (m *tiering) divergeRemotely() {
 	m.impose(next)
 	m.cutOff(next, false)
 	m.awaitFullISR()
+	m.until("the comparison with the uploads (T8)", func() bool { return !next.tiered().Hold().Comparing() })
 	m.produce(next, 0, true)
 	m.readUpTo(old, m.producePlain(1).EndOffset())
 }
