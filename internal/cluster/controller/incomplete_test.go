@@ -309,3 +309,40 @@ func TestUnreportedLastLeaderNeedsTxnRepair(t *testing.T) {
 		t.Errorf("got %v for %+v", got, k.partition("t", 0))
 	}
 }
+
+// The only replica crashes during a move, and returns. Its next request both ends the recovery and
+// adds the new replica to the ISR. That hands the partition over, and loses nothing.
+func TestEndOfMoveAfterCrashIsNoLoss(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1})
+	k.reassign(2)
+	k.gone(1)
+	k.register(1, 2)
+	k.heartbeat(1)
+	p, id := k.partition("t", 0), k.c.Image().Topic("t").ID
+	if p.Leader != 1 || p.Recovery != metadata.Recovering {
+		t.Fatalf("after the restart: %+v", p)
+	}
+
+	// An election of the same replica that its leader hasn't asked for may lose records.
+	forced := schema.NewPartitionChangeRecord()
+	forced.TopicID, forced.PartitionID, forced.Leader, forced.ISR = id, 0, 2, []int32{2}
+	if elected, _ := k.c.UncleanElections([]Record{{Message: forced}}); len(elected) != 1 {
+		t.Errorf("a forced election: got %v", elected)
+	}
+
+	res := k.c.AlterPartition(Context{Now: k.now}, &kmsg.AlterPartitionRequest{
+		Version: 2, BrokerID: 1, BrokerEpoch: k.epoch(1),
+		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: id, Partitions: []kmsg.AlterPartitionRequestTopicPartition{{
+			LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch), NewISR: []int32{1, 2},
+		}}}},
+	})
+	if elected, returned := k.c.UncleanElections(res.Records); len(elected) != 0 || len(returned) != 1 {
+		t.Errorf("the end of the move: elected %v, returned %v", elected, returned)
+	}
+	k.apply(res)
+	if p := k.partition("t", 0); p.Leader != 2 || len(p.Replicas) != 1 {
+		t.Errorf("after the move: %+v", p)
+	}
+}
