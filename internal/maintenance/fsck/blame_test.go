@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -148,4 +149,41 @@ func TestDamagedLeaderEpochInDuplicate(t *testing.T) {
 			t.Errorf("no advice to move %s:\n%s", dir, text)
 		}
 	}
+}
+
+// The cleaner keeps only the last batch of a producer, not the one that was its last at the offset
+// of an older snapshot.
+func TestSnapshotNamesCompactedBatch(t *testing.T) {
+	const snapshot = txnDir + "/00000000000000000048.snapshot" // names the batch that ends at 46
+	expect := func(name string, r *Report, warns bool) {
+		t.Helper()
+		if r.has(snapshot, "producer-snapshot", Warning) != warns {
+			t.Errorf("%s: want a warning: %v\n%s", name, warns, textOf(r, Warning))
+		}
+	}
+	cleaned := func(p *patient) {
+		p.put(txnDir+"/"+logfile.BorderFile, string(logfile.EncodeBorder(border.Border{Offset: 48})))
+	}
+	for _, removed := range [][]kafka.Offset{{46}, {47, 46}} {
+		p := newPatient(t)
+		for _, offset := range removed {
+			p.dropBatch(txnSegment, offset)
+		}
+		expect("not compacted", p.check(), true)
+		expect("unknown policy", runCheck(t, p.fs, txnDir), false)
+		cleaned(p)
+		expect("below the border", p.check(), false)
+	}
+
+	// A gap before the batch that the snapshot names explains nothing.
+	p := newPatient(t)
+	cleaned(p)
+	p.dropBatch(txnSegment, 28)
+	p.edit(snapshot, func(b []byte) []byte {
+		entries, err := logfile.DecodeSnapshot(b)
+		p.must(err)
+		entries[0].LastOffset++
+		return logfile.EncodeSnapshot(entries)
+	})
+	expect("earlier gap", p.check(), true)
 }

@@ -242,6 +242,9 @@ func (p *partition) compareSnapshots(end kafka.Offset) {
 			case known && !w.contiguous && (s.LastOffset < r.LastOffset || s.TxnFirstOffset != r.TxnFirstOffset || s.LastOffset == r.LastOffset):
 				// Compaction retains a producer's last batch, but not the start of its transaction.
 				continue
+			case known && s.LastOffset > r.LastOffset && p.mayBeCompactedAway(s.LastOffset, at):
+				// The batch was the producer's last one at the snapshot, but not for the cleaner.
+				continue
 			case known && !w.complete && s.TxnFirstOffset >= 0 && s.TxnFirstOffset < p.segments[0].base:
 				continue
 			}
@@ -251,6 +254,16 @@ func (p *partition) compareSnapshots(end kafka.Offset) {
 			}
 		}
 	}
+}
+
+// mayBeCompactedAway reports whether a cleaner may have removed the batch at an offset. The
+// producer state must contain all batches before end.
+func (p *partition) mayBeCompactedAway(offset, end kafka.Offset) bool {
+	w := &p.walk
+	mayBeCleaned := p.policy == policyCompacted || p.policy == policyUnknown || offset < p.border
+	beforeGapEnd := offset < w.afterGap
+	afterLastBatch := w.replayed <= offset && offset < end
+	return mayBeCleaned && (beforeGapEnd || afterLastBatch)
 }
 
 func describeProducer(e logfile.SnapshotEntry, known bool) string {
