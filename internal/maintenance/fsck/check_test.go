@@ -867,3 +867,26 @@ func TestWithoutCleaner(t *testing.T) {
 		}
 	}
 }
+
+// The name of a file says why its records were saved.
+func TestCauseOfDivergedFile(t *testing.T) {
+	for infix, want := range map[string]string{
+		"": "unclean election", ".acks-1": "acks=1", ".after-crash": "crash", ".cut-7": "promotion", ".all-from-8.cut-7": "promotion",
+	} {
+		p, name := newPatient(t), txnSegment+".to-9.epoch-0"+infix+".diverged"
+		p.put(name, "")
+		r := p.check()
+		if !slices.ContainsFunc(r.Findings, func(f *Finding) bool {
+			return f.File == name && strings.Contains(f.Text, want) && strings.Contains(f.Text, "election") == (infix == "") &&
+				strings.Contains(f.WayOut, "highwater recover-records")
+		}) {
+			t.Errorf("%q: want %q and recover-records:\n%s", infix, want, textOf(r, Note))
+		}
+	}
+
+	p := newPatient(t)
+	p.put(adviceDir+"/"+metadataDir+"/00000000000000000005.to-9.epoch-0.diverged", "")
+	if text := textOf(p.check(), Note); !strings.Contains(text, "--cluster-metadata-decoder") || strings.Contains(text, "recover-records") {
+		t.Errorf("the metadata log:\n%s", text)
+	}
+}

@@ -235,8 +235,12 @@ func (p *partition) list() bool {
 			p.findings.add(Warning, p.name(name), "aside", "ignores it.", "a segment that Highwater set aside, because of damage, or because it may have records that the partition has lost").
 				Highwater = "also ignores it."
 		case strings.HasSuffix(name, storage.DivergedSuffix):
-			f := p.findings.add(Note, p.name(name), "diverged", "ignores it.", "records that this replica saved before it truncated them; an unclean election may have lost them")
-			f.Highwater, f.WayOut = "also ignores it.", "read it with kafka-dump-log --print-data-log, and delete it when you no longer need it."
+			f := p.findings.add(Note, p.name(name), "diverged", "ignores it.", "records that this replica saved before it truncated them; %s", causeOfDiverged(name))
+			f.Highwater, f.WayOut = "also ignores it.", "get its lost records back with highwater recover-records, and delete it when you no longer need it."
+			if p.meta { // recover-records needs a topic
+				f.Text = "metadata records that this node saved before it truncated them, after a restore"
+				f.WayOut = "read it with kafka-dump-log --cluster-metadata-decoder, and delete it when you no longer need it."
+			}
 		case strings.HasSuffix(name, ".tmp"):
 			p.findings.add(Note, p.name(name), "leftover", "leaves it, and overwrites it when it next replaces the file.", "the unfinished replacement of a small file").
 				Highwater = "removes it at startup."
@@ -551,4 +555,17 @@ func (p *partition) checkSegmentList(active kafka.Offset) {
 			f.Highwater = "repairs it from another replica, or gives up the offsets that none has."
 		}
 	}
+}
+
+// causeOfDiverged says why the records in a file with this name were saved.
+func causeOfDiverged(name string) string {
+	switch {
+	case strings.HasSuffix(name, storage.EarlyAcksInfix+storage.DivergedSuffix):
+		return "as the leader, it may have acknowledged some of them with acks=1"
+	case strings.HasSuffix(name, storage.CrashInfix+storage.DivergedSuffix):
+		return "after its crash, it could not know whether they were committed"
+	case storage.IsCutFile(name):
+		return "a promotion has aborted or removed them"
+	}
+	return "an unclean election or a promotion may have lost them"
 }
