@@ -39,10 +39,17 @@ func (d *Delta) replayPartitionChange(at Provenance, r *schema.PartitionChangeRe
 func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
 	// A reassignment can add a replica to the ISR and elect it in one record. That looks like an
 	// unclean election, except that a leader was there to vouch for the replica. An unclean
-	// election leaves only the new leader in the ISR.
-	to := kafka.BrokerID(r.Leader)
+	// election leaves only the new leader in the ISR, and leaves the partition recovering. Only a
+	// leader's request ends a recovery, and it may be the one that completes the reassignment.
+	to, recovery := kafka.BrokerID(r.Leader), p.Recovery
+	if r.LeaderRecoveryState != -1 {
+		var err error
+		if recovery, err = recoveryState(r.LeaderRecoveryState); err != nil {
+			return p, err
+		}
+	}
 	joins := slices.Contains(p.Adding, to) || len(r.ISR) > 1
-	vouched := p.Leader != kafka.NoBroker && p.Recovery == Recovered && joins && RecoveryState(r.LeaderRecoveryState) != Recovering
+	vouched := p.Leader != kafka.NoBroker && recovery == Recovered && joins
 	if (to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched) || (to != p.Leader && p.Incomplete(to)) {
 		p.CleanSince, p.LastUnclean = p.LeaderEpoch+1, p.kindOfElecting(to)
 	}
@@ -82,13 +89,7 @@ func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
 		p.Leader = kafka.BrokerID(r.Leader)
 		p.LeaderEpoch++
 	}
-	if r.LeaderRecoveryState != -1 {
-		recovery, err := recoveryState(r.LeaderRecoveryState)
-		if err != nil {
-			return p, err
-		}
-		p.Recovery = recovery
-	}
+	p.Recovery = recovery
 	p.PartitionEpoch++
 	return p, nil
 }

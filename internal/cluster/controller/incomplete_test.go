@@ -338,11 +338,11 @@ func TestEndOfMoveAfterCrashIsNoLoss(t *testing.T) {
 			LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.PartitionEpoch), NewISR: []int32{1, 2},
 		}}}},
 	})
-	if elected, returned := k.c.UncleanElections(res.Records); len(elected) != 0 || len(returned) != 1 {
+	if elected, returned := k.c.UncleanElections(res.Records); len(elected)+len(returned) != 0 {
 		t.Errorf("the end of the move: elected %v, returned %v", elected, returned)
 	}
 	k.apply(res)
-	if p := k.partition("t", 0); p.Leader != 2 || len(p.Replicas) != 1 {
-		t.Errorf("after the move: %+v", p)
+	if after := k.partition("t", 0); after.Leader != 2 || len(after.Replicas) != 1 || after.CleanSince != p.CleanSince {
+		t.Errorf("after the move: %+v", after)
 	}
 }

@@ -205,7 +205,7 @@ func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Re
 // UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
 // It must be called before Apply. The return of a last known leader that knows of no loss is listed
 // apart, because that follows every crash of a partition's only replica. It may still have lost the
-// markers of transactions. A handover by a recovering leader is listed with those returns.
+// markers of transactions.
 func (c *Controller) UncleanElections(records []Record) (elected, returned []kafka.TopicPartition) {
 	for _, r := range records {
 		x, ok := r.Message.(*schema.PartitionChangeRecord)
@@ -219,7 +219,7 @@ func (c *Controller) UncleanElections(records []Record) (elected, returned []kaf
 			returns := slices.Contains(p.LastKnownELR, after.Leader) && !knownLoss
 			switch tp := (kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID}); {
 			case err != nil || after.CleanSince <= p.LeaderEpoch:
-			case returns, recoversAndHandsOver(p, x):
+			case returns:
 				returned = append(returned, tp)
 			default:
 				elected = append(elected, tp)
@@ -227,18 +227,6 @@ func (c *Controller) UncleanElections(records []Record) (elected, returned []kaf
 		}
 	}
 	return elected, returned
-}
-
-// recoversAndHandsOver reports whether a change would be a clean election if the recovery that it
-// ends had ended before. A leader reports the end of its recovery with its next change of the ISR,
-// and that change may complete a reassignment. The new leader then has all records of the old one.
-func recoversAndHandsOver(p metadata.Partition, r *schema.PartitionChangeRecord) bool {
-	if metadata.RecoveryState(r.LeaderRecoveryState) != metadata.Recovered {
-		return false
-	}
-	p.Recovery = metadata.Recovered
-	after, err := p.Changed(r)
-	return err == nil && after.CleanSince <= p.LeaderEpoch
 }
 
 // PendingTxnRepairs returns the partitions in which an earlier controller may have held an unclean
