@@ -202,7 +202,7 @@ var packages = []row{
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/node/strimzipod", live, "internal/observe/monitor"},
 	{"internal/cli/tool", live, "internal/client internal/metadata internal/transport/kube"},
-	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/repair internal/log/storage internal/vfs/osfs"},
+	{"internal/cli/admin", live, "internal/cli/tool internal/maintenance/clusterview internal/cluster/controller internal/partition/repair internal/log/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/api/calls internal/insight/isrchanges internal/tiered/storeconf internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},

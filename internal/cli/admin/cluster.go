@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kafka/extension"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
 // RunCluster implements kafka-cluster: cluster-id, unregister, unregister-controller,
@@ -75,7 +78,8 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 	if err != nil {
 		return err
 	}
-	defer a.Close()
+	links := client.NewLinks(a)
+	defer links.Close()
 	switch n.Command {
 	case "cluster-id":
 		r, err := a.DescribeCluster(false)
@@ -90,6 +94,11 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 	case "unregister":
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = int32(n.Int64("id"))
+		if !n.Has("accept-loss") && !a.OnControllers {
+			if err := checkNoLosses(links, kafka.BrokerID(req.BrokerID)); err != nil {
+				return err
+			}
+		}
 		extension.GiveUpCopies.SetIf(&req.UnknownTags, n.Has("accept-loss"))
 		return unregistered(e, ChangeCluster(a, "unregisterBroker", req), "Broker", "broker", req.BrokerID)
 	case "unregister-controller":
@@ -101,6 +110,17 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 		return printAPIVersions(e, a)
 	}
 	return nil
+}
+
+// checkNoLosses returns an error if a running broker reports lost records. Nothing would report
+// them after it is unregistered.
+func checkNoLosses(links *client.Links, id kafka.BrokerID) error {
+	lines := clusterview.Reader{Links: links}.AskLossLines(id)
+	if len(lines) == 0 {
+		return nil
+	}
+	return tool.Tersef("Broker %d is still registered, because it reports lost records:\n  %s\n%s To give them up instead, add --accept-loss.",
+		id, strings.Join(lines, "\n  "), clusterview.RemovalAdvice)
 }
 
 func unregisterController(a *client.Admin, id int32) error {

@@ -24,7 +24,8 @@ const aboutDrain = `Moves all leaders and replicas away from brokers, and cordon
   highwater drain BROKER… --bootstrap-server HOST:PORT --undo
 
 It shows its plan and asks before it changes anything. You can interrupt it and repeat it.
-If the copies stand still, it says what doctor finds on their brokers. The exit status is 1 for a refusal, and 2 for an error.
+If the copies stand still, it says what doctor finds on their brokers.
+The exit status is 1 for a refusal, or if the drained brokers still report lost records. It is 2 for an error.
 `
 
 const (
@@ -96,6 +97,7 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 		}
 	}
 	m.report.Cordon = cordon
+	m.noteLosses(v, ids)
 	if err := m.confirm(); err != nil {
 		return err
 	}
@@ -125,6 +127,11 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 		return err
 	}
 	m.resume = ""
+	m.noteLosses(v, ids) // the moves have taken saved files elsewhere, and may have added losses
+	if len(m.report.Losses) > 0 {
+		m.Env.FailLine("All replicas have moved, but don't remove %s yet. Repeat the command when the losses are acknowledged.", namedNodes("broker", ids))
+		return tool.Exit(1)
+	}
 	m.Env.Printf("No replicas are left on %s.\n", namedNodes("broker", ids))
 	for _, id := range ids {
 		if v.Votes(id) {
@@ -132,6 +139,15 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 		}
 	}
 	return nil
+}
+
+// noteLosses prints and reports the losses that nothing would report without these brokers.
+func (m *mover) noteLosses(v *clusterView, ids []kafka.BrokerID) {
+	m.report.Losses = v.LossLinesOf(ids...)
+	if len(m.report.Losses) > 0 {
+		m.section(clusterview.LossTitle+":", m.report.Losses)
+		m.Env.Println(clusterview.RemovalAdvice)
+	}
 }
 
 func (m *mover) planDrain(v *clusterView, ids []kafka.BrokerID) ([]safety.Move, error) {

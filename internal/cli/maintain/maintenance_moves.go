@@ -48,6 +48,7 @@ type movesReport struct {
 	Elections  *int             `json:"elections,omitzero"` // only in balance
 	Cordon     []kafka.BrokerID `json:"cordon,omitzero"`    // only in drain
 	Uncordon   []kafka.BrokerID `json:"uncordon,omitzero"`  // only in drain --undo
+	Losses     []string         `json:"losses,omitzero"`    // only in drain
 }
 
 type plannedMove struct {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -88,6 +89,11 @@ func (m *maintenance) judgeStep(asJSON *tool.Option) error {
 	}
 	if m.Has(rack) {
 		step.text += " (" + namedNodes("node", view.NodesIn(m.All(rack)...)) + ")"
+		step.leaving = append(step.leaving, view.NodesIn(m.All(rack)...)...)
+	}
+	// A restart keeps the losses and their files, so they don't make the step unsafe.
+	if lines := view.LossLinesOf(step.leaving...); len(lines) > 0 {
+		v.Unchecked = slices.Concat(v.Unchecked, []string{clusterview.RemovalAdvice}, lines)
 	}
 	if !m.Has(asJSON) {
 		m.printVerdict(step.text, v)
@@ -103,6 +109,7 @@ func (m *maintenance) judgeStep(asJSON *tool.Option) error {
 type safeStep struct {
 	text        string
 	aboutVoters bool
+	leaving     []kafka.BrokerID // the step may be a part of their removal
 	judge       func(*safety.Cluster) safety.Verdict
 }
 
@@ -114,20 +121,20 @@ func parseSafeStep(words []string) (*safeStep, error) {
 	ids, badID := nodeIDs(words[1:])
 	switch name := words[0]; {
 	case name == "stop":
-		return &safeStep{"stop " + namedNodes("node", ids), true, func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }}, badID
+		return &safeStep{"stop " + namedNodes("node", ids), true, ids, func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }}, badID
 	case name == "drain":
-		return &safeStep{"drain " + namedNodes("broker", ids), false, func(c *safety.Cluster) safety.Verdict { return safety.Drain(c, ids...) }}, badID
+		return &safeStep{"drain " + namedNodes("broker", ids), false, ids, func(c *safety.Cluster) safety.Verdict { return safety.Drain(c, ids...) }}, badID
 	case name == "remove-controller" && len(ids) <= 1:
-		return &safeStep{"remove controller " + words[1], true, func(c *safety.Cluster) safety.Verdict { return safety.RemoveController(c, ids[0]) }}, badID
+		return &safeStep{"remove controller " + words[1], true, nil, func(c *safety.Cluster) safety.Verdict { return safety.RemoveController(c, ids[0]) }}, badID
 	case name == "reassign" && len(words) == 2:
 		moves, err := readMoveFile(words[1])
-		return &safeStep{"reassign " + tool.Many(len(moves), "partition"), false, func(c *safety.Cluster) safety.Verdict { return safety.Reassign(c, moves) }}, err
+		return &safeStep{"reassign " + tool.Many(len(moves), "partition"), false, nil, func(c *safety.Cluster) safety.Verdict { return safety.Reassign(c, moves) }}, err
 	case name == "min-isr":
 		n, err := strconv.Atoi(words[1])
 		if err != nil || n < 1 {
 			return nil, fmt.Errorf("%q is not a number of replicas; write for example: min-isr 2 orders", words[1])
 		}
-		return &safeStep{"set min.insync.replicas=" + words[1], false, func(c *safety.Cluster) safety.Verdict { return safety.SetMinISR(c, n, words[2:]...) }}, nil
+		return &safeStep{"set min.insync.replicas=" + words[1], false, nil, func(c *safety.Cluster) safety.Verdict { return safety.SetMinISR(c, n, words[2:]...) }}, nil
 	}
 	return nil, usage
 }
@@ -138,7 +145,7 @@ func parseRackStep(racks, nodes []string) (*safeStep, error) {
 	if len(ids) > 0 {
 		text = namedNodes("node", ids) + " and " + text
 	}
-	return &safeStep{"stop " + text, true, func(c *safety.Cluster) safety.Verdict { return safety.StopRacks(c, racks, ids...) }}, err
+	return &safeStep{"stop " + text, true, ids, func(c *safety.Cluster) safety.Verdict { return safety.StopRacks(c, racks, ids...) }}, err
 }
 
 func readMoveFile(path string) (moves []safety.Move, err error) {

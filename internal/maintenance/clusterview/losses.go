@@ -8,7 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/log/loss"
 )
 
@@ -24,6 +28,10 @@ const (
 	LossTitle  = "Records were lost"
 	LossAdvice = "Tell the users of these topics, and see highwater docs runbooks/records-lost for the ways to get records back. " +
 		"Each line stays until you acknowledge it, or its records would have expired. `highwater acknowledge-loss --bootstrap-server … --all` acknowledges all."
+	// RemovalAdvice follows the lines of LossLinesOf.
+	RemovalAdvice = "A broker's report of lost records and its saved files go with it. Before you remove it for good, " +
+		"get the records back with `highwater recover-records` if you need them, and then run `highwater acknowledge-loss`. " +
+		"See highwater docs runbooks/records-lost."
 )
 
 // Losses puts together the brokers' entries about the same offsets. They ascend by partition.
@@ -83,4 +91,49 @@ func (v *View) LossLines() (lines []string) {
 		lines = append(lines, fmt.Sprintf("%s Acknowledge it with `highwater acknowledge-loss --bootstrap-server … %s`.", l.Text(), options))
 	}
 	return lines
+}
+
+// LossLinesOf is LossLines for what some brokers report.
+func (v *View) LossLinesOf(ids ...kafka.BrokerID) []string {
+	some := &View{Reports: maps.Clone(v.Reports)}
+	maps.DeleteFunc(some.Reports, func(id kafka.BrokerID, _ *Report) bool { return !slices.Contains(ids, id) })
+	return some.LossLines()
+}
+
+// AskLossLines is LossLinesOf without a view. It asks only that broker, and only once. There are no
+// lines if the broker is fenced or doesn't answer, or if the user may not ask.
+func (s Reader) AskLossLines(id kafka.BrokerID) []string {
+	addr := s.findBroker(id)
+	if addr == "" {
+		return nil
+	}
+	link, err := s.LinkTo(addr)
+	if err != nil {
+		return nil
+	}
+	resp, err := s.AskOnce(link, kmsg.NewPtrDescribeLogDirsRequest())
+	if err != nil {
+		return nil
+	}
+	r := new(Report)
+	extension.Losses.GetJSON(&resp.(*kmsg.DescribeLogDirsResponse).UnknownTags, &r.losses)
+	return (&View{Reports: map[kafka.BrokerID]*Report{id: r}}).LossLines()
+}
+
+// findBroker returns the address of an unfenced broker, or "". It doesn't retry, so that a command
+// doesn't wait twice for a cluster that is down.
+func (s Reader) findBroker(id kafka.BrokerID) string {
+	for _, seed := range s.Admin.BootstrapNodes() {
+		r, err := s.AskWithin(seed, kmsg.NewPtrDescribeClusterRequest(), 5*time.Second)
+		if err != nil {
+			continue
+		}
+		for _, b := range r.(*kmsg.DescribeClusterResponse).Brokers {
+			if b.NodeID == int32(id) {
+				return client.JoinAddress(b.Host, b.Port)
+			}
+		}
+		break
+	}
+	return ""
 }

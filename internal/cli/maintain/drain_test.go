@@ -1,0 +1,69 @@
+package maintain
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/ledger"
+	"github.com/highwater/highwater/internal/log/loss"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+const savedFile = "/d/saved.diverged"
+
+// startWithLoss starts a broker that has no replicas, and reports a loss that doesn't expire.
+func startWithLoss(t *testing.T) *clitest.Node {
+	first := clitest.Start(t)
+	first.Stop()
+	ledger.New(osfs.New(""), first.Dir).Record(loss.Loss{Topic: kafka.ClusterMetadataTopic, First: 3, Last: 5, Cause: loss.TornMetadata, Files: []string{savedFile}})
+	return clitest.Start(t, "log.dirs="+first.Dir)
+}
+
+// unregister puts its command before the options that clitest adds.
+func unregister(e *tool.Env) int {
+	e.Args = append([]string{"unregister"}, e.Args...)
+	return admin.RunCluster(e)
+}
+
+// The report of a loss and its saved records go with their broker.
+func TestRemovalNamesLosses(t *testing.T) {
+	t.Parallel()
+	v := startWithLoss(t)
+	f := func(run func(*tool.Env) int, args string, wantStatus int, named bool, want string) {
+		t.Helper()
+		status, out := v.Run(t.Context(), run, strings.NewReader(""), strings.Fields(args)...)
+		if status != wantStatus || !strings.Contains(out, want) {
+			t.Errorf("%s: status %d, want %d and %q:\n%s", args, status, wantStatus, want, out)
+		}
+		for _, text := range []string{savedFile, "recover-records", "acknowledge-loss"} {
+			if strings.Contains(out, text) != named {
+				t.Errorf("%s: want %s named: %t\n%s", args, text, named, out)
+			}
+		}
+		if named && strings.Contains(out, "No replicas are left") {
+			t.Errorf("%s: the broker seems ready for removal:\n%s", args, out)
+		}
+	}
+	f(RunSafe, "drain 1", 0, true, "Yes, it is safe")
+	f(RunSafe, "drain 1 --json", 0, true, `"unchecked":["`)
+	f(RunSafe, "stop 1", 1, true, "would lose their majority")
+	f(RunDrain, "1 --dry-run", 0, true, "Nothing was changed")
+	f(RunDrain, "1 --dry-run --json", 0, true, `"losses":`)
+	f(RunDrain, "1 --yes", 1, true, "don't remove broker 1 yet")
+	f(RunDrain, "1 --yes --json", 1, true, `"incomplete"`)
+	f(unregister, "--id 1", 1, true, "Broker 1 is still registered")
+
+	v.Expect("Acknowledged 1 range", RunAcknowledgeLoss, "--all", "--yes")
+	f(RunSafe, "stop 1", 1, false, "would lose their majority")
+	f(RunDrain, "1 --yes", 0, false, "No replicas are left on broker 1.")
+	f(unregister, "--id 1", 0, false, "no longer registered")
+}
+
+func TestUnregisterAcceptsLosses(t *testing.T) {
+	t.Parallel()
+	startWithLoss(t).Expect("no longer registered", unregister, "--id", "1", "--accept-loss")
+}
