@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -132,6 +133,28 @@ func with(entries []loss.Loss, n loss.Loss) []loss.Loss {
 	n.Files = slices.Compact(slices.Sorted(slices.Values(n.Files)))
 	n.Files = n.Files[:min(len(n.Files), maxFiles)]
 	return append(others, n)
+}
+
+// FilesMoved updates the entries after the files of one directory have moved to another. It doesn't
+// use the disk unless an entry names one of them. If the write fails, Expire tries again.
+func (l *Ledger) FilesMoved(from, to string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entries, changed := slices.Clone(l.All()), false
+	for i := range entries {
+		files := slices.Clone(entries[i].Files)
+		for j, file := range files {
+			if name, moved := strings.CutPrefix(file, from+"/"); moved {
+				files[j], changed = to+"/"+name, true
+			}
+		}
+		entries[i].Files = files
+	}
+	if changed {
+		l.entries.Store(&entries)
+		l.unsaved = true
+		_ = l.saveLocked()
+	}
 }
 
 // Acknowledge durably removes the entries that match, and returns them. After an error they stay.

@@ -792,7 +792,11 @@ func (d *Dir) MarkStray(l *Log, unique [16]byte) (name string, err error) {
 	if err := l.Close(); err != nil && (l.Err() == nil || d.Err() != nil) {
 		return "", err
 	}
-	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), true)
+	from := l.Path()
+	if name, err = d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), true); err == nil {
+		d.losses.FilesMoved(from, d.path+"/"+name)
+	}
+	return name, err
 }
 
 // MarkStrayOpen is like MarkStray, but the log stays open. The caller must close or delete it.

@@ -108,6 +108,7 @@ func (l *Log) TakeOutSavedRecords(unique [16]byte) (name string, _ error) {
 	if err := l.fs.SyncDir(to); err != nil {
 		return "", l.dir.fail(err)
 	}
+	l.dir.losses.FilesMoved(from, to)
 	return name, nil
 }
 

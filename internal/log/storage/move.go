@@ -136,6 +136,7 @@ func (d *Dir) MarkStrayOffline(p kafka.TopicPartition, unique [16]byte) (name st
 	if err != nil {
 		return "", d.fail(fmt.Errorf("set aside %v: %w", p, err))
 	}
+	d.losses.FilesMoved(d.path+"/"+p.String(), d.path+"/"+name)
 	return name, d.forget(p)
 }
 

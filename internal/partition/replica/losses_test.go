@@ -163,3 +163,26 @@ func TestLossOutlastsItsReplica(t *testing.T) {
 	must.Succeed(t, w.set.ExpireLosses(w.dir.Dir))
 	w.wantLosses("after the topic's deletion", "")
 }
+
+func TestLossNamesItsFileAfterTheReplicaHasLeft(t *testing.T) {
+	f := func(name string, leave func(*world)) {
+		t.Helper()
+		w := newWorld(t)
+		w.loseEnd(false)
+		must.Succeed(t, vfs.WriteFileAtomic(w.fsys, "/d/a-0", logfile.SegmentName(1, logfile.LogSuffix+logfile.AsideSuffix), nil))
+		w.start()
+		leave(w)
+		for range 2 {
+			file := w.dir.Losses().All()[0].Files[0]
+			if _, err := w.fsys.ReadFile(file, 1); err != nil || !strings.Contains(file, logfile.StrayDirSuffix) {
+				t.Errorf("%s: the loss names %s: %v", name, file, err)
+			}
+			w.restart()
+		}
+	}
+	tp := kafka.TopicPartition{Topic: "a"}
+	f("a move", func(w *world) { w.set.dirs.DeleteMoved(w.set.dirs.All()[0], w.dir.Log(tp)) })
+	f("a stray log", func(w *world) {
+		w.set.dirs.MarkStray("partition", w.set.dirs.All()[0], w.dir.Log(tp), errors.New("test"))
+	})
+}
