@@ -213,7 +213,7 @@ var packages = []row{
 	{"internal/cli/dev", live, "internal/cli/serve"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
 	{"internal/cli/migrate", live, "internal/api/calls internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/zookeeper/rollback internal/zookeeper/zkclient"},
-	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
+	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/clusterview"},
 	{"internal/cli/apply", live, "internal/cli/tool internal/maintenance/manifest internal/maintenance/clusterview"},
 	{"internal/cli/bundle", live, "internal/log/logfile internal/cli/tool"},
 	{"internal/cli/backups", live, "internal/backup/restore internal/backup/replay internal/cli/tool internal/backup/backuploop internal/backup/capture internal/maintenance/clusterview internal/observe internal/observe/logging internal/vfs/osfs"},

@@ -92,15 +92,7 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 		}
 		e.Printf("Cluster ID: %s\n", r.ClusterID)
 	case "unregister":
-		req := kmsg.NewPtrUnregisterBrokerRequest()
-		req.BrokerID = int32(n.Int64("id"))
-		if !n.Has("accept-loss") && !a.OnControllers {
-			if err := checkNoLosses(links, kafka.BrokerID(req.BrokerID)); err != nil {
-				return err
-			}
-		}
-		extension.GiveUpCopies.SetIf(&req.UnknownTags, n.Has("accept-loss"))
-		return unregistered(e, ChangeCluster(a, "unregisterBroker", req), "Broker", "broker", req.BrokerID)
+		return unregisterBroker(e, links, kafka.BrokerID(n.Int64("id")), n.Has("accept-loss"))
 	case "unregister-controller":
 		id := int32(n.Int64("id"))
 		return unregistered(e, unregisterController(a, id), "Controller", "controller", id)
@@ -112,15 +104,26 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 	return nil
 }
 
-// checkNoLosses returns an error if a running broker reports lost records. Nothing would report
-// them after it is unregistered.
-func checkNoLosses(links *client.Links, id kafka.BrokerID) error {
-	lines := clusterview.Reader{Links: links}.AskLossLines(id)
-	if len(lines) == 0 {
-		return nil
+// unregisterBroker refuses a running broker that reports lost records, because nothing would report
+// them afterwards. The refusal doesn't suggest --accept-loss, which would also override the
+// controller's guard for the last copies of other records.
+func unregisterBroker(e *tool.Env, links *client.Links, id kafka.BrokerID, acceptLoss bool) error {
+	var lines []string
+	var unknown error
+	if !acceptLoss && !links.Admin.OnControllers {
+		lines, unknown = clusterview.Reader{Links: links}.AskLossLines(id)
 	}
-	return tool.Tersef("Broker %d is still registered, because it reports lost records:\n  %s\n%s To give them up instead, add --accept-loss.",
-		id, strings.Join(lines, "\n  "), clusterview.RemovalAdvice)
+	if len(lines) > 0 {
+		return tool.Tersef("Broker %d is still registered, because it reports lost records:\n  %s\n%s", id, strings.Join(lines, "\n  "), clusterview.RemovalAdvice)
+	}
+	req := kmsg.NewPtrUnregisterBrokerRequest()
+	req.BrokerID = int32(id)
+	extension.GiveUpCopies.SetIf(&req.UnknownTags, acceptLoss)
+	err := ChangeCluster(links.Admin, "unregisterBroker", req)
+	if err == nil && unknown != nil {
+		e.Errorf("%s", clusterview.LossesUnknown(id, unknown.Error()))
+	}
+	return unregistered(e, err, "Broker", "broker", req.BrokerID)
 }
 
 func unregisterController(a *client.Admin, id int32) error {

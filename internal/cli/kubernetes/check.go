@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/transport/kube"
 )
@@ -146,7 +147,7 @@ func (c *command) recordNodes(n int) error {
 
 // shrink makes the cluster independent of the pods that are about to go, one step at a time.
 func (c *command) shrink(v *view) error {
-	if err := c.checkEmptied(v); err != nil {
+	if err := cmp.Or(c.checkEmptied(v), c.checkNoLosses(v)); err != nil {
 		return err
 	}
 	var open []kafka.BrokerID
@@ -177,7 +178,32 @@ func (c *command) shrink(v *view) error {
 			}
 		}
 	}
-	return against
+	if against != nil {
+		return against
+	}
+	for _, b := range v.Brokers {
+		if int(b.ID) >= c.goal.Nodes && !b.Live {
+			c.say("%s", clusterview.LossesUnknown(b.ID, "it is down"))
+		}
+	}
+	return nil
+}
+
+// checkNoLosses refuses if a broker that would lose its pod reports lost records. finish can't ask
+// any more, because it runs when the pod has gone.
+func (c *command) checkNoLosses(v *view) error {
+	var leaving []kafka.BrokerID
+	for _, b := range v.Brokers {
+		if int(b.ID) >= c.goal.Nodes {
+			leaving = append(leaving, b.ID)
+		}
+	}
+	lines := v.conn.LossLinesOf(leaving...)
+	if len(lines) == 0 {
+		return nil
+	}
+	return refuse("nodes=%d would remove a broker that reports lost records:\n  %s\n%s Then repeat the upgrade",
+		c.goal.Nodes, strings.Join(lines, "\n  "), clusterview.RemovalAdvice)
 }
 
 // checkEmptied refuses if a broker without a pod has replicas.

@@ -1,6 +1,11 @@
 package kubernetes
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
 
 func TestCheckValues(t *testing.T) {
 	f := func(want string, change func(*world)) {
@@ -73,4 +78,30 @@ func TestShrink(t *testing.T) {
 	w.job("finish", "no pod for broker 3", "")
 	w.cluster.Partitions = nil
 	w.job("finish", "", "unregister 3")
+}
+
+func TestShrinkKeepsBrokerWithLosses(t *testing.T) {
+	w := newWorld(t, 5)
+	w.losses = map[kafka.BrokerID][]string{0: {"Loss A."}, 3: {"Loss B."}, 4: {"Loss C."}}
+	w.job("check", "", "") // an upgrade that removes nothing
+
+	w.want(4)
+	w.job("check", "nodes=4 would remove a broker that reports lost records:\n  Loss C.\nA broker's", "")
+	w.job("check", "run `highwater acknowledge-loss`", "")
+	delete(w.losses, 4)
+	w.job("check", "", "cordon [4] true")
+	if strings.Contains(w.printed, "lost records") {
+		t.Error(w.printed)
+	}
+
+	// A broker that is down may never return.
+	w.want(3)
+	w.job("check", "Loss B.", "")
+	w.cluster.Brokers[3].Live = false
+	w.job("check", "", "")
+	if !strings.Contains(w.printed, "Broker 3 could not be asked for lost records") {
+		t.Error(w.printed)
+	}
+	w.pods, w.cluster.Brokers[4].Live = w.pods[:3], false
+	w.job("finish", "", "minISR =2; unregister 3; unregister 4")
 }

@@ -42,6 +42,8 @@ var aboutCommands = map[string]string{
 type Cluster interface {
 	// View returns a view that all brokers agree on. Its live voters have proven to be alive.
 	View() (*safety.Cluster, *client.QuorumState, error)
+	// LossLinesOf describes the unacknowledged losses that some live brokers report in that view.
+	LossLinesOf(ids ...kafka.BrokerID) []string
 	ID() (string, error)
 	// Move returns when the partitions have their new replicas and their preferred leaders. It
 	// then removes the throttles of moves.

@@ -60,6 +60,8 @@ type world struct {
 
 	cluster safety.Cluster
 	leader  int32
+	losses  map[kafka.BrokerID][]string
+	printed string // by the last command
 }
 
 // newWorld returns an installed release with so many combined nodes, all up to date.
@@ -201,6 +203,7 @@ func (w *world) run(word, root, pod, want string) {
 	if err := c.run(word); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 		w.Fatalf("%s %s: got %v, want %q\n%s", word, pod, err, want, &out)
 	}
+	w.printed = out.String()
 }
 
 // job runs check or finish, and compares the changes that it has made.
@@ -229,6 +232,15 @@ func (w *world) View() (*safety.Cluster, *client.QuorumState, error) {
 		q.Observers = append(q.Observers, client.QuorumReplica{ReplicaID: int32(b.ID)})
 	}
 	return &w.cluster, q, nil
+}
+
+func (w *world) LossLinesOf(ids ...kafka.BrokerID) (lines []string) {
+	for _, id := range ids {
+		if b, _ := w.cluster.Broker(id); b.Live {
+			lines = append(lines, w.losses[id]...)
+		}
+	}
+	return lines
 }
 
 func (w *world) Move(moves []safety.Move) error {

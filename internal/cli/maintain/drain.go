@@ -128,8 +128,15 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 	}
 	m.resume = ""
 	m.noteLosses(v, ids) // the moves have taken saved files elsewhere, and may have added losses
+	for _, id := range ids {
+		if b, _ := v.Broker(id); !b.Live {
+			m.Env.Println(clusterview.LossesUnknown(id, "it is down"))
+		}
+	}
 	if len(m.report.Losses) > 0 {
-		m.Env.FailLine("All replicas have moved, but don't remove %s yet. Repeat the command when the losses are acknowledged.", namedNodes("broker", ids))
+		answer := fmt.Sprintf("All replicas have moved, but don't remove %s yet. Repeat the command when the losses are acknowledged.", namedNodes("broker", ids))
+		m.Env.Failed(answer)
+		m.Env.Println(answer)
 		return tool.Exit(1)
 	}
 	m.Env.Printf("No replicas are left on %s.\n", namedNodes("broker", ids))

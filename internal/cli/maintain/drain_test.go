@@ -1,15 +1,19 @@
 package maintain
 
 import (
+	"io"
 	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/ledger"
 	"github.com/highwater/highwater/internal/log/loss"
+	"github.com/highwater/highwater/internal/testkit/must"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -57,7 +61,24 @@ func TestRemovalNamesLosses(t *testing.T) {
 	f(RunDrain, "1 --yes --json", 1, true, `"incomplete"`)
 	f(unregister, "--id 1", 1, true, "Broker 1 is still registered")
 
-	v.Expect("Acknowledged 1 range", RunAcknowledgeLoss, "--all", "--yes")
+	// The option would also override the controller's guard for the last copies of records.
+	if _, out := v.Run(t.Context(), unregister, nil, "--id", "1"); strings.Contains(out, "--accept-loss") {
+		t.Error(out)
+	}
+
+	s, err := Connect(&tool.Env{Stdout: io.Discard, Stderr: io.Discard, Context: t.Context()}, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}}, 0)
+	must.Succeed(t, err)
+	defer s.Close()
+	chartSees := func() string {
+		_, _, err := s.View()
+		must.Succeed(t, err)
+		return strings.Join(s.LossLinesOf(1), "")
+	}
+	_, options, _ := strings.Cut(chartSees(), "acknowledge-loss --bootstrap-server … ")
+	v.Expect("Acknowledged 1 range", RunAcknowledgeLoss, strings.Fields(strings.TrimSuffix(options, "`.")+" --yes")...)
+	if lines := chartSees(); lines != "" {
+		t.Error(lines)
+	}
 	f(RunSafe, "stop 1", 1, false, "would lose their majority")
 	f(RunDrain, "1 --yes", 0, false, "No replicas are left on broker 1.")
 	f(unregister, "--id 1", 0, false, "no longer registered")
@@ -66,4 +87,37 @@ func TestRemovalNamesLosses(t *testing.T) {
 func TestUnregisterAcceptsLosses(t *testing.T) {
 	t.Parallel()
 	startWithLoss(t).Expect("no longer registered", unregister, "--id", "1", "--accept-loss")
+}
+
+const notAsked = "could not be asked for lost records"
+
+func TestRemovalOfBrokerThatCannotBeAsked(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, "broker.session.timeout.ms=3600000")
+	f := func(id, wantErrors string) {
+		t.Helper()
+		status, out, errs := tooltest.Call(t, unregister, "--bootstrap-server", v.Addr, "--id", id)
+		if status != 0 || out != "Broker "+id+" is no longer registered.\n" || !strings.Contains(errs, wantErrors) || (errs == "") != (wantErrors == "") {
+			t.Errorf("broker %s: status %d\n%s%s", id, status, out, errs)
+		}
+		v.Settle()
+	}
+	v.AddBroker(2).Fence()
+	v.Expect("Broker 2 "+notAsked, RunDrain, "2", "--yes")
+	f("2", "") // the ordinary case, with Kafka's output
+	v.AddBroker(3).End()
+	f("3", "Broker 3 "+notAsked)
+}
+
+func TestUnregisterWithoutDescribe(t *testing.T) {
+	t.Parallel()
+	v := clitest.StartSecured(t)
+	if out := v.Until("ops", unregister, "--id 1", "ClusterAuthorizationException"); strings.Contains(out, notAsked) {
+		t.Error(out)
+	}
+	v.Until("admin", admin.RunACLs, "--add --deny-principal User:ops --operation Describe --cluster", "Adding")
+	v.Until("admin", admin.RunACLs, "--add --allow-principal User:ops --operation Alter --cluster", "Adding")
+	if out := v.Until("ops", unregister, "--id 1", "no longer registered"); !strings.Contains(out, "needs Describe on the cluster") {
+		t.Error(out)
+	}
 }

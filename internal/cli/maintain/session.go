@@ -52,6 +52,8 @@ func (s *Session) View() (_ *safety.Cluster, _ *client.QuorumState, err error) {
 	return &s.last.Cluster, s.last.Quorum, nil
 }
 
+func (s *Session) LossLinesOf(ids ...kafka.BrokerID) []string { return s.last.LossLinesOf(ids...) }
+
 func (s *Session) ID() (string, error) {
 	r, err := s.m.Admin.DescribeCluster(false)
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 	LossTitle  = "Records were lost"
 	LossAdvice = "Tell the users of these topics, and see highwater docs runbooks/records-lost for the ways to get records back. " +
 		"Each line stays until you acknowledge it, or its records would have expired. `highwater acknowledge-loss --bootstrap-server … --all` acknowledges all."
-	// RemovalAdvice follows the lines of LossLinesOf.
+	// RemovalAdvice goes with the lines of LossLinesOf.
 	RemovalAdvice = "A broker's report of lost records and its saved files go with it. Before you remove it for good, " +
 		"get the records back with `highwater recover-records` if you need them, and then run `highwater acknowledge-loss`. " +
 		"See highwater docs runbooks/records-lost."
@@ -100,40 +100,53 @@ func (v *View) LossLinesOf(ids ...kafka.BrokerID) []string {
 	return some.LossLines()
 }
 
-// AskLossLines is LossLinesOf without a view. It asks only that broker, and only once. There are no
-// lines if the broker is fenced or doesn't answer, or if the user may not ask.
-func (s Reader) AskLossLines(id kafka.BrokerID) []string {
-	addr := s.findBroker(id)
+// LossesUnknown is the note on removing a broker that could not be asked. That is no reason to keep
+// it, because it may be gone for good.
+func LossesUnknown(id kafka.BrokerID, why string) string {
+	return fmt.Sprintf("Broker %d could not be asked for lost records (%s). Look for .diverged and .aside files on its disks before you erase them.", id, why)
+}
+
+// AskLossLines is LossLinesOf without a view. It asks only that broker, and only once. A broker
+// that is fenced or not registered has no lines. After an error they are unknown.
+func (s Reader) AskLossLines(id kafka.BrokerID) ([]string, error) {
+	addr, err := s.findBroker(id)
 	if addr == "" {
-		return nil
+		return nil, err
 	}
 	link, err := s.LinkTo(addr)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	resp, err := s.AskOnce(link, kmsg.NewPtrDescribeLogDirsRequest())
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	r := new(Report)
-	extension.Losses.GetJSON(&resp.(*kmsg.DescribeLogDirsResponse).UnknownTags, &r.losses)
-	return (&View{Reports: map[kafka.BrokerID]*Report{id: r}}).LossLines()
+	dirs, r := resp.(*kmsg.DescribeLogDirsResponse), new(Report)
+	if err := client.CodeError(dirs.ErrorCode, nil); err != nil {
+		return nil, NeedsACL("Describe", err)
+	}
+	extension.Losses.GetJSON(&dirs.UnknownTags, &r.losses)
+	return (&View{Reports: map[kafka.BrokerID]*Report{id: r}}).LossLines(), nil
 }
 
 // findBroker returns the address of an unfenced broker, or "". It doesn't retry, so that a command
 // doesn't wait twice for a cluster that is down.
-func (s Reader) findBroker(id kafka.BrokerID) string {
+func (s Reader) findBroker(id kafka.BrokerID) (addr string, unanswered error) {
 	for _, seed := range s.Admin.BootstrapNodes() {
 		r, err := s.AskWithin(seed, kmsg.NewPtrDescribeClusterRequest(), 5*time.Second)
+		if err == nil {
+			err = client.ErrorOf(client.CodeError(r.(*kmsg.DescribeClusterResponse).ErrorCode, nil))
+		}
 		if err != nil {
+			unanswered = fmt.Errorf("list the brokers: %w", err)
 			continue
 		}
 		for _, b := range r.(*kmsg.DescribeClusterResponse).Brokers {
 			if b.NodeID == int32(id) {
-				return client.JoinAddress(b.Host, b.Port)
+				return client.JoinAddress(b.Host, b.Port), nil
 			}
 		}
-		break
+		return "", nil
 	}
-	return ""
+	return "", unanswered
 }
