@@ -122,6 +122,7 @@ func (m *Manager) readBackOwn(ctx context.Context, id tiered.Partition, v *tiere
 	}
 	row.ids = slices.Clip(row.ids) // the question for an earlier position may still be running
 	had := len(row.ids)
+	save := func() { m.skipReads.put(id.Key(), readRow{row.ids, m.o.Now()}, 0) }
 	err := checkRange(ctx, v, from, end, func(ctx context.Context, seg *tiered.Segment) error {
 		if slices.Contains(row.ids, seg.ID) {
 			return nil
@@ -130,10 +131,11 @@ func (m *Manager) readBackOwn(ctx context.Context, id tiered.Partition, v *tiere
 			return err
 		}
 		row.ids = append(row.ids, seg.ID)
+		save() // a new leader epoch begins another attempt before this one ends
 		return nil
 	})
 	if len(row.ids) > had {
-		m.skipReads.put(id.Key(), readRow{row.ids, m.o.Now()}, 0)
+		save()
 	}
 	return err
 }

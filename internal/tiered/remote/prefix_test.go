@@ -90,4 +90,12 @@ func TestRetriedSkipDoesNotDownloadTheLogAgain(t *testing.T) {
 	f("when a call times out", time.Hour, failure, 0)
 	f("right after that", time.Second, failure)
 	f("when the store has hung for longer", time.Second, failure, 0)
+
+	// The question names the leader epoch, so a new leader makes the follower ask another one.
+	store.middle, store.hang = nil, func() {
+		store.hang = nil
+		f("while an earlier attempt is running", time.Second, nil, 1)
+		store.downloaded = nil
+	}
+	f("the rest of that attempt", time.Hour, nil, 1)
 }
