@@ -6,9 +6,11 @@ package replica
 //     leader takes no writes.
 //  2. A new leader waits for the first comparison, unless it is known to be complete. That wait has
 //     no limit. It needs the catalogue, and for an empty log also the store.
-//  3. An unclean election that somebody has asked for accepts the loss, for that leader. That
-//     counts once the catalogue shows that rule 4 doesn't apply, or while that leader has long
-//     failed to read it. highwater tiered resume accepts the loss too.
+//  3. A leader may write in spite of rules 1 and 2 if somebody has accepted the loss. Running
+//     highwater tiered resume does that, and so does asking for the unclean election of this
+//     leader. The election counts only in two cases:
+//     - The leader has read the catalogue, and rule 4 doesn't apply.
+//     - The leader has tried many times to read the catalogue, and hasn't succeeded yet.
 //  4. Restored metadata repeats leader epochs. A held leader whose epoch isn't above that of the
 //     uploads asks for a higher one, as in newer_log.go. Otherwise they would pass for its own.
 
