@@ -64,8 +64,7 @@ func (b *Broker) countProducers(topic string, partition int32) int {
 	if err != nil {
 		return 0
 	}
-	all, _ := rep.Producers() // the second call reports the error
-	return len(all)
+	return rep.CountProducers()
 }
 
 func (b *Broker) producers(r *rpc.Request, topic string, partition int32) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, code int16) {

@@ -3,8 +3,10 @@ package api
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,7 +16,9 @@ import (
 	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
+	"github.com/highwater/highwater/internal/vfs/memfs"
 )
 
 // reservations records which budgets a request has asked for.
@@ -129,6 +133,33 @@ func TestProducersAreCountedBeforeTheirShare(t *testing.T) {
 	if got := w.memoryOf(describe, q); got != "answer" {
 		t.Errorf("with many producers: %s", got)
 	}
+
+	// The request arrives while an append holds the lock.
+	var got reservations
+	var request sync.WaitGroup
+	w.conn.Budgets = &got
+	r := w.request(q)
+	arrive := sync.OnceFunc(func() {
+		request.Go(func() { describe(r) })
+		wait.Until(t, "the request waits for the lock", func() bool { return waitsForMutex(").DescribeProducers") })
+		if got[rpc.Answer] {
+			t.Error("it waits with a share")
+		}
+	})
+	w.fsys.SetFault(func(memfs.Op) error { arrive(); return nil })
+	w.take(9, producerBatch(t, 2000, 0, false, "x"))
+	request.Wait()
+	if !got[rpc.Answer] {
+		t.Error("after the stall, it has taken no share")
+	}
+}
+
+// waitsForMutex reports whether a goroutine does so below a function. synctest can't await that.
+func waitsForMutex(function string) bool {
+	b := make([]byte, 1<<20)
+	return slices.ContainsFunc(strings.Split(string(b[:runtime.Stack(b, true)]), "\n\n"), func(stack string) bool {
+		return strings.Contains(stack, "[sync.Mutex.Lock") && strings.Contains(stack, function)
+	})
 }
 
 // A Produce can have a share while it waits for such a request.

@@ -148,6 +148,16 @@ func (r *Replica) Producers() ([]producer.Description, error) {
 	return log.Producers(), nil
 }
 
+// CountProducers returns how many producers Producers would list at most. It waits for the log's
+// lock, unless the replica is offline.
+func (r *Replica) CountProducers() int {
+	if _, err := r.serving(kafka.NoLeaderEpoch, false); err != nil {
+		return 0
+	}
+	n, _ := r.Log().CountProducers(true)
+	return int(n)
+}
+
 // HighWatermark returns the exclusive end of the committed records, as known to this broker.
 func (r *Replica) HighWatermark() kafka.Offset { return r.highWatermark.Load() }
 
