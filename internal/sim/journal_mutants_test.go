@@ -8,8 +8,6 @@ var journalMutants = []smallMutant{
 		mutant.Edit{"log/storage/journal_replay.go", `for i, b := range r.missing {`, `for i, b := range r.missing[:0] {`}, withDurableSeed(operated(churning))},
 	{"FollowerSkipsJournal", "a follower makes records durable before it confirms them",
 		mutant.Edit{"partition/replica/durable.go", `(log.MustSync() &&`, `(false &&`}, withDurableSeed(operated(churning))},
-	{"CheckpointAboveDurableEnd", "the checkpoint of a durable log has no high watermark above its durable end",
-		mutant.Edit{"log/storage/dir_checkpoints.go", `min(l.hw.Load(), l.DurableEnd())`, `l.hw.Load()`}, withDurableSeed(operated(blackouts))},
 }
 
 // withDurableSeed turns the low seeds of the search for a mutant into durable ones.

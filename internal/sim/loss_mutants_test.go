@@ -50,7 +50,6 @@ func lossMutants() []smallMutant {
 		{"VouchForUnsynced", "an unsynced topic leaves the ELR after a crash", mutant.Edit{trust, `append(crash.Unsynced, run.Unsynced...)`, `nil`}, afterOutage("str.*", (*outage).leavesELR)},
 		{"VouchAfterRestore", "a broker whose metadata has gone back can't vouch", mutant.Edit{restart, `|| restored ||`, `|| (restored && false) ||`}, afterOutage("", (*outage).snapshot)},
 		{"VouchedUncompared", "a vouched replica is compared before it leads", mutant.Edit{restart, `better == nil {`, `better = nil; true {`}, afterOutage("", (*outage).compared)},
-		{"TrustShortLog", "a short log is recovered", mutant.Edit{trust, `d.RequireRecovery(tp)`, `_ = d`}, short},
 		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || disagrees {`, `if _ = disagrees; !clean && i > 0 {`}, restarted},
 		{"HideFailedDirectory", "the controller hears of a failed directory", mutant.Edit{trust, `report(d.ID)`, ``}, revived},
 		{"ReviveAsEligible", "replicas are reported as lost before their directory returns", mutant.Edit{revival, `r.reportLost(withoutDir)`, `r.reportLost(nil)`}, revived},

@@ -33,6 +33,7 @@ var standbyScripts = map[string]simulation{
 	"no-receipt-beyond": onPair(lateReturn(forgetPromotion, 5, false)),
 	"no-receipt-table":  onPair((*pairing).rejoinExpiredTable),
 	"absent-replica":    onPair((*pairing).rejoinWithoutReplica),
+	"save":              onPair((*pairing).rewindOnFullDisks),
 	"early-discard":     onPair((*pairing).truncateBeforeRewind),
 	"thinned-prefix":    onPair((*pairing).leadWithPrefix),
 	"reassigning":       onPair((*pairing).rejoinWhileMoving),
@@ -216,6 +217,16 @@ func (m *pairing) rejoinOnFullDisks(s *side) (free func()) {
 	s.insist(standby.Order{Verb: standby.Rejoin})
 	m.sleep(3 * time.Second)
 	return free
+}
+
+// rewindOnFullDisks looks at the leader itself. The files that its followers save later would hide
+// that it has dropped records.
+func (m *pairing) rewindOnFullDisks() {
+	a, _ := m.forkTable()
+	free := m.rejoinOnFullDisks(a)
+	require(strings.Contains(contentOf(a.leaderOf(table, 0).Log(), 0), "only here"), "a leader has dropped a record that it couldn't save")
+	free()
+	m.settle(true)
 }
 
 // truncateUnsaved truncates a follower on a disk that refuses tails, and leaves no file. Releases

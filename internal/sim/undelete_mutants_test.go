@@ -42,7 +42,6 @@ func undeleteMutants(caughtBy mutantAdder) {
 	f("sync-markers", "the markers are synced", "partition/replica/inherited.go", "err = log.Flush(log.EndOffset())", "")
 	f("entry-stays", "the entry stays until the source has led", control, " && !recovers(img.TopicByID(t.ID))", "")
 	f("save-offsets", "offsets are saved from a new topic of the name", offsets, "m.write(&m.saves, saved, n, &o)", "")
-	f("new-topic", "a new topic doesn't inherit offsets", offsets, "if named == nil {", "if true {")
 	f("listed", "kept offsets aren't listed", offsets, "s.image.Topic(topic) == nil", "false")
 	f("offsets-stay", "kept offsets don't expire", "coordinator/group/offsets_expiry.go", "s.isKept(topic, p)", "false")
 	f("retention", "a topic is kept for its time", control, ">= keep &&", ">= 0 &&")

@@ -186,6 +186,9 @@ func (m *journalModel) step() error {
 		return m.tend()
 	case n < 85:
 		return l.Flush(l.EndOffset())
+	case n < 86: // like a follower that catches up
+		l.SetHighWatermark(l.EndOffset())
+		return m.dir.Checkpoints().WriteHighWatermarks()
 	case n < 89:
 		c := m.dir.Checkpoints()
 		return errors.Join(c.WriteHighWatermarks(), c.WriteRecoveryPoints())
@@ -304,6 +307,7 @@ func TestJournalMutants(t *testing.T) {
 		m("CreateWithoutVoid", "a new log voids the entries of its name", "storage/dir.go", `d.journal.freeName(l.partition)`, `error(nil)`),
 		m("NoReplay", "a start takes the records that only the journal has", "storage/journal_replay.go", `range r.missing {`, `range r.missing[:0] {`),
 		m("ReleaseUnsynced", "a file is used again only once its logs are synced", "journal/files.go", `if !logs.Synced(p, end) {`, `if false && !logs.Synced(p, end) {`),
+		m("CheckpointAboveDurableEnd", "the checkpoint has no high watermark above the durable end", "storage/dir_checkpoints.go", `min(l.hw.Load(), l.DurableEnd())`, `l.hw.Load()`),
 		m("AlwaysAnchored", "a log is synced in place before its first entry", "storage/journal.go", `&& l.anchored.Load()`, ``),
 	}, func(_ string, seed uint64) (err error) {
 		defer func() {
