@@ -301,11 +301,16 @@ func TestClaims(t *testing.T) {
 			}
 		}
 		runtime.ReadMemStats(&after)
-		if n := (after.TotalAlloc - before.TotalAlloc) / 20; n > 10<<20 {
+		most := uint64(10 << 20) // LZ4 and zstd have buffers of their own
+		if c == Snappy {
+			most = 1 << 20
+		}
+		if n := (after.TotalAlloc - before.TotalAlloc) / 20; n > most {
 			t.Errorf("%s: %d bytes allocated", name, n)
 		}
 	}
 	f("snappy block of 1 GB", Snappy, append(binary.AppendUvarint(nil, 1<<30), 0, 'x'))
+	f("largest snappy block that is decoded at once", Snappy, append(binary.AppendUvarint(nil, turnBytes), 0, 'x'))
 	f("xerial chunk of 2 GB", Snappy, append([]byte(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1, 0x7f, 0xff, 0xff, 0xff, 1, 2, 3))
 	f("lz4 block of 4 MB", LZ4, unhex(t, withHeaderChecksum(t, "04224d186070")+"00003f00"+"112233"))
 	f("lz4 small block that claims 4 MB", LZ4, append(unhex(t, withHeaderChecksum(t, "04224d186070")+"03000000"), 0xff, 0xff, 0xff))

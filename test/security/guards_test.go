@@ -41,6 +41,7 @@ func TestGuards(t *testing.T) {
 		"security/sasl/scram.go", `actAs != "" &&`, `false &&`)
 	f("2024-27309", "removing an ACL keeps the others of its resource", "TestACLs",
 		"security/auth/filter.go", `if f.Matches(a) {`, `if f.Matches(a) || true {`)
+	guards[len(guards)-1].Package = "cluster/controller" // it uses the filter
 	f("2023-34455", "snappy doesn't allocate what a header claims", "TestClaims",
 		"codec/snappy.go", `n > snappyRatio*len(block)`, `false`)
 	f("2022-34917", "frames are small before the login", "TestLogin",
