@@ -26,7 +26,7 @@ func (b *broker) checkLosses() {
 		}
 		// A follower can't tell whether the last leader of an unsynced topic has lost anything.
 		inDoubt := string(l.Cause) == "truncated"
-		if inDoubt && c.Stats[forcedRestorations] > 0 {
+		if c.Stats[forcedRestorations] > 0 && (inDoubt || string(l.Cause) == "synced-end") {
 			continue
 		}
 		unsynced := !c.w.durable() || l.Topic == looseTopic

@@ -42,10 +42,19 @@ func (m *undeletion) use() {
 			_, err := r.DeleteRecords(m.Now, min(r.Log().LogStartOffset()+1, r.HighWatermark()), newAck())
 			must(err)
 			m.replicate()
+			m.replaceForgottenProducer()
 		}
 	}
 	m.position++
 	m.commit(m.position)
+}
+
+// replaceForgottenProducer starts a new producer if all records of the old one are deleted. A replica
+// that copies the rest would know only its marker, and refuse its next sequence number, like Kafka.
+func (m *undeletion) replaceForgottenProducer() {
+	if !slices.ContainsFunc(m.acknowledged, func(r fatedRecord) bool { return r.producer == m.producer }) {
+		m.producer, m.sequence = m.producer+1, 0
+	}
 }
 
 func (m *undeletion) produce(o record.BatchOptions) string {

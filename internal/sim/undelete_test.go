@@ -143,7 +143,9 @@ func (m *undeletion) blackoutInUse() {
 	}
 	for _, e := range want {
 		same := func(got fatedRecord) bool { return got.offset == e.offset && got.value == e.value }
-		require(slices.ContainsFunc(m.acknowledged, same), "a blackout has taken %v", e)
+		// The source of a forced restoration may have missed a deletion that the new leader has.
+		deleted := e.offset < m.starts[m.state().Leader]
+		require(deleted || slices.ContainsFunc(m.acknowledged, same), "a blackout has taken %v", e)
 	}
 }
 
