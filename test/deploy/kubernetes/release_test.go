@@ -176,8 +176,8 @@ func TestSecured(t *testing.T) {
 	b.get("highwater-controller-0", "/readyz", http.StatusOK)
 	b.get("highwater-0", "/health", http.StatusForbidden)
 
-	b.refused("upgrade.restart=allAtOnce", "tls.secret=", "tls.clientAuth=none")
-	b.upgrade("tls.secret=", "tls.clientAuth=none", "upgrade.restart=allAtOnce")
+	b.refused("upgrade.restart=allAtOnce", "tls.secret=", "tls.clientAuth=none", "sasl.allowPlaintext=true")
+	b.upgrade("tls.secret=", "tls.clientAuth=none", "sasl.allowPlaintext=true", "upgrade.restart=allAtOnce")
 	l.options = []kgo.Opt{kgo.SASL(plain.Auth{User: "shop", Pass: "sesame"}.AsMechanism())}
 	l.readAll()
 }
