@@ -438,6 +438,23 @@ func (w *world) compareProducers() error {
 // crash simulates a power failure.
 func (w *world) crash() {
 	w.fsys = w.fsys.Crash(w.rng)
+	w.lacksHeaders = w.lacksHeaders || w.rolledWithoutList()
+}
+
+// rolledWithoutList reports whether a power failure has come between the first roll and the first
+// list of segments. The next start then drops the header index of the closed segment.
+func (w *world) rolledWithoutList() bool {
+	entries, _ := w.fsys.List("data/d/" + modelPartition.String()) // it may not exist yet
+	segments := 0
+	for _, e := range entries {
+		if e.Name() == logfile.SegmentListFile {
+			return false
+		}
+		if strings.HasSuffix(e.Name(), logfile.LogSuffix) {
+			segments++
+		}
+	}
+	return segments > 1
 }
 
 // recovered opens the log after a crash and verifies it. Then it kills the process, this time
