@@ -4,17 +4,21 @@ package extremes
 
 import (
 	"encoding/binary"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -32,11 +36,15 @@ func TestLongLists(t *testing.T) {
 	reader := role{"reader", false, []kmsg.Key{kmsg.Metadata, kmsg.DescribeTopicPartitions, kmsg.ListOffsets, kmsg.Fetch, kmsg.OffsetForLeaderEpoch,
 		kmsg.DescribeConfigs, kmsg.DescribeLogDirs, kmsg.DescribeClientQuotas, kmsg.DescribeUserSCRAMCredentials, kmsg.DeleteRecords}}
 	for _, role := range append(roles, reader) {
-		conn, err := net.Dial("tcp", map[bool]string{false: n.Addr(), true: n.Controller()}[role.controller])
-		if err != nil {
-			t.Fatal(err)
+		dial := func() net.Conn {
+			conn, err := net.Dial("tcp", map[bool]string{false: n.Addr(), true: n.Controller()}[role.controller])
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { conn.Close() })
+			return conn
 		}
-		defer conn.Close()
+		conn := dial()
 		c := &client{role: role, world: w, r: r}
 		send := func(req kmsg.Request, what string) {
 			t.Helper()
@@ -45,6 +53,14 @@ func TestLongLists(t *testing.T) {
 				return
 			}
 			resp, err := exchange(conn, req, frame)
+			if errors.Is(err, io.EOF) { // the node must have said that the request is too large
+				wait.Until(t, "a reason for the end of the connection after "+what, func() bool {
+					return strings.Contains(n.Output(), kmsg.NameForKey(req.Key())+" request would need ")
+				})
+				t.Logf("%s: refused for its size", what)
+				conn = dial()
+				return
+			}
 			if err != nil {
 				t.Fatalf("%s: %v", what, err)
 			}
