@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/must"
@@ -84,6 +85,9 @@ func (r *regions) openBank(properties ...string) (java *os.Process, stopTransfer
 func runBank(t *testing.T, rounds int, formatArgs ...string) {
 	r, _, stop := startBank(t, formatArgs...)
 	for i := range rounds {
+		if i > 0 {
+			r.purgeByHand()
+		}
 		r.switchOver()
 		t.Logf("switch %d: the applications went on after %s", i+1, r.awaitProgress())
 		r.losePrimary(r.progress)
@@ -93,6 +97,24 @@ func runBank(t *testing.T, rounds int, formatArgs ...string) {
 	}
 	stop()
 	r.checkBank()
+}
+
+// purgeByHand deletes what Streams has read from its repartition topic, until a switch is safe.
+// Streams may not do so for ten minutes after a promotion, and the old primary has deleted more.
+func (r *regions) purgeByHand() {
+	admin := kadm.NewClient(r.primary.Client())
+	wait.For(r.t, "a safe switch", func() error {
+		read, err := admin.FetchOffsets(r.t.Context(), "credit")
+		if err != nil {
+			return err
+		}
+		read.KeepFunc(func(o kadm.OffsetResponse) bool { return strings.HasSuffix(o.Topic, "-repartition") && o.At >= 0 })
+		if _, err := admin.DeleteRecords(r.t.Context(), read.Offsets()); err != nil {
+			return err
+		}
+		_, err = peer.Check(r.standby.Command("standby switch --dry-run"), 0)
+		return err
+	})
 }
 
 func (r *regions) checkBank() {
