@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ import (
 //	P1: every log takes writes and gets its whole ISR back, without an operator
 //	P2: no replica keeps damage, and all have the same batches
 //	P3: a batch stays in the log if any disk has it, and all before it
-//	P4: an only replica keeps the intact batches after a tear
+//	P4: an only replica keeps the intact batches after a tear, or sets them aside after a second hole
 //	P5: a replica that truncates destroyed bytes keeps them aside, unless the journal replaces them
 func TestTornSectors(t *testing.T) {
 	sweep(t, 100, runTears, "torn tails", "torn ranges", "torn ranges given up", "torn records on other replicas",
@@ -232,6 +233,9 @@ type tornLog struct {
 	prefix  int // so many of them are on one disk
 	// afterTear has the batches of an only replica from its tear up to the next damage.
 	afterTear []record.Batch
+	// cutOff has those batches instead if the next segment has lost its unsynced beginning too. The
+	// log then ends at the tear.
+	cutOff    []record.Batch
 	tornTails map[kafka.BrokerID]int // for each replica with one, how many files it had set aside
 }
 
@@ -264,12 +268,20 @@ func (t *tearing) survey(l *tornLog) {
 			rest = rest[1:]
 		}
 		last := segments[len(segments)-1]
+		lostItsBeginning := func(s file) bool {
+			base, _, _ := logfile.ParseSegmentName(path.Base(s.name))
+			return len(s.data) > 0 && l.written[first].BaseOffset() < base && base < rest[0].BaseOffset()
+		}
 		switch {
 		case len(rest) == 0:
 			t.Stats["torn tails"]++
 			l.tornTails[id] = len(t.filesOf(id, l, logfile.AsideSuffix))
 		case len(t.replicas) == 1 && bytes.HasSuffix(last.data, slices.Concat(rest...)):
-			l.afterTear = rest
+			if slices.ContainsFunc(segments, lostItsBeginning) {
+				l.cutOff = rest
+			} else {
+				l.afterTear = rest
+			}
 			fallthrough
 		default:
 			t.Stats["torn ranges"]++
@@ -315,6 +327,11 @@ func (t *tearing) checkHealed(l *tornLog) {
 	}
 	for _, b := range l.afterTear {
 		t.must(bytes.Contains(log, b), "P4", "offset %d of %v was intact after the tear, and is gone now", b.BaseOffset(), l)
+	}
+	for _, b := range l.cutOff {
+		has := func(f file) bool { return bytes.Contains(f.data, b) }
+		kept := bytes.Contains(log, b) || slices.ContainsFunc(t.filesOf(t.replicas[0], l, logfile.AsideSuffix), has)
+		t.must(kept, "P4", "offset %d of %v was intact after the tear, and is neither in the log nor aside", b.BaseOffset(), l)
 	}
 	if l.afterTear != nil {
 		t.Stats["torn ranges given up"]++
