@@ -308,6 +308,7 @@ var ordinaryWarning = regexp.MustCompile(`Error in response for fetch request|ma
 	`already been closed|Performing controller activation|resigned as leader|no active controller is known|` +
 	`could not serve a request.*NETWORK_EXCEPTION|could not write coordinator records.*NOT_ENOUGH_REPLICAS|` +
 	`verdict=(isolated|follower_lost|follower_silent) |` +
+	`default.replication.factor is defined in broker|` + // newMixture gives all nodes the same keys
 	`saved records before truncating them.* lacks offsets \d+ to \d+: they are in`)
 
 var logLevel = regexp.MustCompile(`^\[[^]]*\] (WARN|ERROR|FATAL) `)
