@@ -36,9 +36,11 @@ type Judge struct {
 	skipped  bool                // damaged entries lie between run and upcoming
 	last, to int64               // the positions around the last batch
 
+	hasDigest bool // of the segment; a scan can tell from it that a doubted batch is right
+
 	Stale        bool // the index has turned out to be stale
 	Damaged      bool // it has a damaged entry
-	Contradicted bool // a batch has another offset or epoch than it says
+	Contradicted bool // a batch has another offset or epoch than it says, or Listed doubts one
 }
 
 // History is a log's leader epoch history.
@@ -61,6 +63,7 @@ const noEntry = math.MaxUint32
 // close the result, also after an error.
 func (s *Segment) NewJudge(pos int64, ahead peeker) (Judge, error) {
 	j := s.JudgeWithoutIndex(ahead)
+	j.hasDigest = s.digest.Load() != 0
 	x := s.headerFile()
 	if x == nil {
 		return j, nil
@@ -204,7 +207,8 @@ func (j *Judge) otherEpoch(b *IntactBatch) string {
 // Listed compares a batch with the leader epoch history. A difference is no fault in two cases:
 //
 //   - The batch has the higher epoch. The history drops those when a restored log goes on in a
-//     lower one, which never happens in the metadata log.
+//     lower one, which never happens in the metadata log. But a flipped bit is far more likely,
+//     so such a batch is doubted if its entry is damaged, or if the digest can clear it.
 //   - A neighbor differs in the same way, so it is the history that is wrong.
 func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	listed, known := j.epochs.ExpectedEpoch(b.Next-1, b.Epoch)
@@ -212,12 +216,14 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 		listed, known := j.epochs.ExpectedEpoch(last, epoch)
 		return known && epoch == b.Epoch && epoch != listed
 	}
+	mayHaveFallen := b.Epoch > listed && j.epochs.EpochsMayFall()
+	doubted := mayHaveFallen && !j.inRun && !j.Stale && (j.Damaged || j.hasDigest)
 	switch {
 	case b.Epoch < kafka.NoLeaderEpoch:
 		return fmt.Sprintf("the batch has leader epoch %d", b.Epoch)
 	case !known || b.Epoch == listed || b.Epoch == kafka.NoLeaderEpoch:
 		return ""
-	case b.Epoch > listed && j.epochs.EpochsMayFall():
+	case mayHaveFallen && !doubted:
 		return ""
 	case before != nil && differs(before.Next-1, before.Epoch):
 		return ""
@@ -225,6 +231,7 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	if h := j.ahead.Peek(b.To); h != nil && differs(h.LastOffset(), h.PartitionLeaderEpoch()) {
 		return ""
 	}
+	j.Contradicted = j.Contradicted || doubted
 	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.Epoch, logfile.EpochsFile, listed)
 }
 

@@ -240,6 +240,52 @@ func TestEveryBitOfHeaderIndexFlips(t *testing.T) {
 	}
 }
 
+// A flipped epoch reaches no consumer, even if a second fault takes the header index. Only an
+// active segment that has lost the whole file has no witness after a start.
+func TestEpochFlipsBesideHeaderIndex(t *testing.T) {
+	f := func(fault string, batches int, harm func(entries []byte) []byte) {
+		t.Helper()
+		for damaged := range batches {
+			for bit := range 32 {
+				what := fmt.Sprintf("%s, and bit %d of the epoch of batch %d", fault, bit, damaged)
+				s, l := newSample(t, plainOffsets...)
+				b := s.batches[damaged]
+				must(t, l.dir.Close(1), s.fsys.FlipBit(b.file, int64(8*(b.pos+12)+bit)))
+				edit(t, s.fsys, strings.TrimSuffix(b.file, logfile.LogSuffix)+logfile.HeaderIndexSuffix, harm)
+				l = s.start(t)
+				s.consumeAround(t, what, l, damaged, false)
+				l.Health().CheckSuspectsNow()
+				s.consumeAround(t, what, l, damaged, true)
+			}
+		}
+	}
+	f("damaged entries", len(plainOffsets), func(entries []byte) []byte { return make([]byte, len(entries)) })
+	f("no entries", 4, func([]byte) []byte { return nil })
+}
+
+// A restored log can have a single batch in an epoch that its history has dropped. Without a header
+// index, the digest clears it.
+func TestScanClearsFallenEpoch(t *testing.T) {
+	s := &sample{fsys: memfs.New(), config: DefaultConfig()}
+	_, l := faultLog(t, s.fsys, s.config)
+	for i, epoch := range []kafka.LeaderEpoch{4, 1000, 5} {
+		copyAt(t, l, kafka.Offset(2*i), epoch, 2)
+	}
+	_, err := l.Seal(time.UnixMilli(1000))
+	must(t, err)
+	l.SetHighWatermark(l.EndOffset())
+	s.note(t, l)
+	must(t, l.dir.Close(1), s.fsys.Remove(firstHeaders))
+	l = s.start(t)
+	if next, err := s.consume(t, "before the scan", l, 0); err == nil || next != 1 {
+		t.Fatalf("a consumer stops at batch %d, want 1: %v", next, err)
+	}
+	l.Health().CheckSuspectsNow()
+	if next, err := s.consume(t, "after the scan", l, 0); err != nil || next != 3 || l.Damage() != nil {
+		t.Fatalf("a consumer stops at batch %d: %v; damage %+v", next, err, l.Damage())
+	}
+}
+
 // The header indexes of other batches are never trusted, and the scan replaces them.
 func TestStaleHeaderIndex(t *testing.T) {
 	f := func(what string, other ...kafka.Offset) {
