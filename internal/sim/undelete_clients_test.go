@@ -49,8 +49,9 @@ func (m *undeletion) use() {
 	m.commit(m.position)
 }
 
-// replaceForgottenProducer starts a new producer if all records of the old one are deleted. A replica
-// that copies the rest would know only its marker, and refuse its next sequence number, like Kafka.
+// replaceForgottenProducer starts a new producer if all records of the old one are deleted. A
+// replica that copies the rest would know only its marker, and refuse its next sequence number,
+// like Kafka.
 func (m *undeletion) replaceForgottenProducer() {
 	if !slices.ContainsFunc(m.acknowledged, func(r fatedRecord) bool { return r.producer == m.producer }) {
 		m.producer, m.sequence = m.producer+1, 0
