@@ -36,11 +36,15 @@ type Judge struct {
 	skipped  bool                // damaged entries lie between run and upcoming
 	last, to int64               // the positions around the last batch
 
-	hasDigest bool // of the segment; a scan can tell from it that a doubted batch is right
+	mayDoubt bool // see Listed
 
 	Stale        bool // the index has turned out to be stale
 	Damaged      bool // it has a damaged entry
-	Contradicted bool // a batch has another offset or epoch than it says, or Listed doubts one
+	Contradicted bool // a batch has another offset or epoch than it says
+
+	// Doubt is how the segment's digest would change if the last batch that Listed has doubted had
+	// the history's epoch. It is 0 if there is none.
+	Doubt uint64
 }
 
 // History is a log's leader epoch history.
@@ -63,7 +67,7 @@ const noEntry = math.MaxUint32
 // close the result, also after an error.
 func (s *Segment) NewJudge(pos int64, ahead peeker) (Judge, error) {
 	j := s.JudgeWithoutIndex(ahead)
-	j.hasDigest = s.digest.Load() != 0
+	j.mayDoubt = s.digest.Load() != 0 && !s.TrustsEpochs.Load()
 	x := s.headerFile()
 	if x == nil {
 		return j, nil
@@ -207,9 +211,11 @@ func (j *Judge) otherEpoch(b *IntactBatch) string {
 // Listed compares a batch with the leader epoch history. A difference is no fault in two cases:
 //
 //   - The batch has the higher epoch. The history drops those when a restored log goes on in a
-//     lower one, which never happens in the metadata log. But a flipped bit is far more likely,
-//     so such a batch is doubted if its entry is damaged, or if the digest can clear it.
+//     lower one, which never happens in the metadata log.
 //   - A neighbor differs in the same way, so it is the history that is wrong.
+//
+// A flipped bit can raise an epoch too. So a batch without an entry is doubted in the first case,
+// if its segment has a digest. A scan then either proves the flip, or sets TrustsEpochs.
 func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	listed, known := j.epochs.ExpectedEpoch(b.Next-1, b.Epoch)
 	differs := func(last kafka.Offset, epoch kafka.LeaderEpoch) bool {
@@ -217,7 +223,7 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 		return known && epoch == b.Epoch && epoch != listed
 	}
 	mayHaveFallen := b.Epoch > listed && j.epochs.EpochsMayFall()
-	doubted := mayHaveFallen && !j.inRun && !j.Stale && (j.Damaged || j.hasDigest)
+	doubted := mayHaveFallen && j.mayDoubt && !j.inRun && !j.Stale
 	switch {
 	case b.Epoch < kafka.NoLeaderEpoch:
 		return fmt.Sprintf("the batch has leader epoch %d", b.Epoch)
@@ -231,7 +237,9 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	if h := j.ahead.Peek(b.To); h != nil && differs(h.LastOffset(), h.PartitionLeaderEpoch()) {
 		return ""
 	}
-	j.Contradicted = j.Contradicted || doubted
+	if doubted {
+		j.Doubt = record.DigestOf(b.First, listed, b.CRC) - b.Digest
+	}
 	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.Epoch, logfile.EpochsFile, listed)
 }
 

@@ -240,50 +240,77 @@ func TestEveryBitOfHeaderIndexFlips(t *testing.T) {
 	}
 }
 
-// A flipped epoch reaches no consumer, even if a second fault takes the header index. Only an
-// active segment that has lost the whole file has no witness after a start.
+// A flipped epoch reaches no consumer if a second fault takes the header index, because the digest
+// proves it.
 func TestEpochFlipsBesideHeaderIndex(t *testing.T) {
-	f := func(fault string, batches int, harm func(entries []byte) []byte) {
+	f := func(fault string, batches int, harm func(*sample, *Log) *Log) {
 		t.Helper()
 		for damaged := range batches {
 			for bit := range 32 {
 				what := fmt.Sprintf("%s, and bit %d of the epoch of batch %d", fault, bit, damaged)
 				s, l := newSample(t, plainOffsets...)
+				l = harm(s, l)
 				b := s.batches[damaged]
-				must(t, l.dir.Close(1), s.fsys.FlipBit(b.file, int64(8*(b.pos+12)+bit)))
-				edit(t, s.fsys, strings.TrimSuffix(b.file, logfile.LogSuffix)+logfile.HeaderIndexSuffix, harm)
-				l = s.start(t)
+				must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+12)+bit)))
 				s.consumeAround(t, what, l, damaged, false)
 				l.Health().CheckSuspectsNow()
 				s.consumeAround(t, what, l, damaged, true)
 			}
 		}
 	}
-	f("damaged entries", len(plainOffsets), func(entries []byte) []byte { return make([]byte, len(entries)) })
-	f("no entries", 4, func([]byte) []byte { return nil })
+	f("no indexes", len(plainOffsets), func(_ *sample, l *Log) *Log { return dropHeaders(t, l) })
+	// After a start, only the first segment has a digest.
+	f("damaged entries", 4, func(s *sample, l *Log) *Log {
+		must(t, l.dir.Close(1))
+		edit(t, s.fsys, firstHeaders, func(entries []byte) []byte { return make([]byte, len(entries)) })
+		return s.start(t)
+	})
 }
 
-// A restored log can have a single batch in an epoch that its history has dropped. Without a header
-// index, the digest clears it.
-func TestScanClearsFallenEpoch(t *testing.T) {
-	s := &sample{fsys: memfs.New(), config: DefaultConfig()}
-	_, l := faultLog(t, s.fsys, s.config)
-	for i, epoch := range []kafka.LeaderEpoch{4, 1000, 5} {
-		copyAt(t, l, kafka.Offset(2*i), epoch, 2)
+// dropHeaders does what a full disk can do.
+func dropHeaders(t *testing.T, l *Log) *Log {
+	for _, s := range l.view.Load().segments {
+		must(t, s.DropHeaders())
 	}
-	_, err := l.Seal(time.UnixMilli(1000))
-	must(t, err)
-	l.SetHighWatermark(l.EndOffset())
-	s.note(t, l)
-	must(t, l.dir.Close(1), s.fsys.Remove(firstHeaders))
-	l = s.start(t)
-	if next, err := s.consume(t, "before the scan", l, 0); err == nil || next != 1 {
-		t.Fatalf("a consumer stops at batch %d, want 1: %v", next, err)
+	return l
+}
+
+// A restored log can have a single batch in an epoch that its history has dropped. A consumer gets
+// it after one scan at most, whatever has happened to the header index.
+func TestFallenEpochStaysReadable(t *testing.T) {
+	f := func(what string, intact int, harm func(*sample, *Log) *Log) {
+		t.Helper()
+		s := &sample{fsys: memfs.New(), config: DefaultConfig()}
+		_, l := faultLog(t, s.fsys, s.config)
+		for i, epoch := range []kafka.LeaderEpoch{4, 1000, 5, 5, 5} {
+			copyAt(t, l, kafka.Offset(2*i), epoch, 2)
+		}
+		l.SetHighWatermark(l.EndOffset())
+		s.note(t, l)
+		l = harm(s, l)
+		_, _ = s.consume(t, what, l, 0) // it may ask for the scan
+		l.Health().CheckSuspectsNow()
+		dropHeaders(t, l) // there may be no space for a new one
+		if next, err := s.consume(t, what, l, 0); next != intact {
+			t.Errorf("%s: a consumer stops at batch %d, want %d: %v", what, next, intact, err)
+		}
 	}
-	l.Health().CheckSuspectsNow()
-	if next, err := s.consume(t, "after the scan", l, 0); err != nil || next != 3 || l.Damage() != nil {
-		t.Fatalf("a consumer stops at batch %d: %v; damage %+v", next, err, l.Damage())
+	seal := func(l *Log) *Log {
+		_, err := l.Seal(time.UnixMilli(1000))
+		must(t, err)
+		return l
 	}
+	f("an active segment", 5, func(_ *sample, l *Log) *Log { return dropHeaders(t, l) })
+	f("a closed segment", 5, func(_ *sample, l *Log) *Log { return dropHeaders(t, seal(l)) })
+	f("a damaged entry", 5, func(s *sample, l *Log) *Log {
+		must(t, l.dir.Close(1), s.fsys.FlipBit(firstHeaders, 8*logfile.HeaderEntrySize))
+		return s.start(t)
+	})
+	f("other damage", 3, func(s *sample, l *Log) *Log {
+		b := s.batches[3]
+		must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+len(b.Batch)-1))))
+		return dropHeaders(t, seal(l))
+	})
 }
 
 // The header indexes of other batches are never trusted, and the scan replaces them.

@@ -142,10 +142,15 @@ func (v *scanner) read(uncached bool, pace func(int) error) error {
 }
 
 // readFile scans f, whose bytes it takes from content. If the header index turns out to be of no
-// use, it begins again without it.
+// use, it begins again without it. So it does after a doubt that the digest doesn't prove.
 func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) error) error {
 	unused := *v
 	err := v.readOnce(f, content, pace)
+	if unproven := v.judge.Doubt != 0 && v.digestOfAll+v.judge.Doubt != v.listed.Digest; unproven && err == nil {
+		v.s.TrustsEpochs.Store(true)
+		*v = unused
+		err = v.readOnce(f, content, pace)
+	}
 	outvoted := v.judge.Contradicted && v.sealed && v.digestOfAll == v.listed.Digest
 	replaceable := v.judge.Damaged && v.sealed && v.found == nil
 	if useless := v.judge.Stale || outvoted || replaceable; err != nil || !useless {
