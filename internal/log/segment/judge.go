@@ -42,8 +42,8 @@ type Judge struct {
 	Damaged      bool // it has a damaged entry
 	Contradicted bool // a batch has another offset or epoch than it says
 
-	// Doubt is how the segment's digest would change if the last batch that Listed has doubted had
-	// the history's epoch. It is 0 if there is none.
+	// Doubt is how the segment's digest would change if the batches that Listed has doubted had
+	// the history's epochs. It is 0 if there are none.
 	Doubt uint64
 }
 
@@ -235,10 +235,13 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 		return ""
 	}
 	if h := j.ahead.Peek(b.To); h != nil && differs(h.LastOffset(), h.PartitionLeaderEpoch()) {
+		if doubted { // a reader wouldn't see that neighbor once it counts as damaged
+			j.s.TrustsEpochs.Store(true)
+		}
 		return ""
 	}
 	if doubted {
-		j.Doubt = record.DigestOf(b.First, listed, b.CRC) - b.Digest
+		j.Doubt += record.DigestOf(b.First, listed, b.CRC) - b.Digest
 	}
 	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.Epoch, logfile.EpochsFile, listed)
 }

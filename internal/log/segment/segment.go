@@ -37,7 +37,7 @@ type Segment struct {
 	adopted    atomic.Bool
 	// txnIndexDamaged is set while the transaction index is known to be undecodable.
 	txnIndexDamaged atomic.Bool
-	// TrustsEpochs is set once a scan has failed to prove a doubt; see Judge.Listed.
+	// TrustsEpochs is set once a doubt has stayed without proof; see Judge.Listed.
 	TrustsEpochs atomic.Bool
 	// newest is the largest timestamp of a closed segment, or 0 if the indexes must be asked.
 	newest atomic.Int64

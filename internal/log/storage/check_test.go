@@ -278,11 +278,12 @@ func dropHeaders(t *testing.T, l *Log) *Log {
 // A restored log can have a single batch in an epoch that its history has dropped. A consumer gets
 // it after one scan at most, whatever has happened to the header index.
 func TestFallenEpochStaysReadable(t *testing.T) {
+	epochs := []kafka.LeaderEpoch{4, 1000, 5, 5, 5}
 	f := func(what string, intact int, harm func(*sample, *Log) *Log) {
 		t.Helper()
 		s := &sample{fsys: memfs.New(), config: DefaultConfig()}
 		_, l := faultLog(t, s.fsys, s.config)
-		for i, epoch := range []kafka.LeaderEpoch{4, 1000, 5, 5, 5} {
+		for i, epoch := range epochs {
 			copyAt(t, l, kafka.Offset(2*i), epoch, 2)
 		}
 		l.SetHighWatermark(l.EndOffset())
@@ -306,11 +307,22 @@ func TestFallenEpochStaysReadable(t *testing.T) {
 		must(t, l.dir.Close(1), s.fsys.FlipBit(firstHeaders, 8*logfile.HeaderEntrySize))
 		return s.start(t)
 	})
-	f("other damage", 3, func(s *sample, l *Log) *Log {
+	damage := func(batch int) func(*sample, *Log) *Log {
+		return func(s *sample, l *Log) *Log {
+			b := s.batches[batch]
+			must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+len(b.Batch)-1))))
+			return dropHeaders(t, seal(l))
+		}
+	}
+	f("other damage", 3, damage(3))
+	f("a later epoch that has flipped", 5, func(s *sample, l *Log) *Log {
 		b := s.batches[3]
-		must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+len(b.Batch)-1))))
+		must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+12))))
+		s.note(t, l) // the digest proves neither doubt
 		return dropHeaders(t, seal(l))
 	})
+	epochs[2] = 1000
+	f("damage in its only neighbor", 2, damage(2))
 }
 
 // The header indexes of other batches are never trusted, and the scan replaces them.

@@ -333,13 +333,21 @@ func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 		fault = v.checkNeighbors(b)
 	}
 	if fault == "" && synced {
-		// If the history is what is wrong, the repair finds that out, and copies the log again.
-		fault = cmp.Or(v.judge.Epoch(b, v.last), v.judge.Listed(b, v.last))
+		fault = v.checkEpoch(b)
 	}
 	if fault == "" {
 		v.accept(b)
 	}
 	return fault
+}
+
+// checkEpoch compares a batch's epoch with the header index and with the history. If the history is
+// what is wrong, the repair finds that out, and copies the log again.
+func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
+	if fault := v.judge.Epoch(b, v.last); fault != "" {
+		return fault
+	}
+	return v.judge.Listed(b, v.last)
 }
 
 // followsDamage reports whether damaged bytes lie right before the next batch.

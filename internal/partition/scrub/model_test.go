@@ -520,7 +520,7 @@ func TestMutants(t *testing.T) {
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("gap"), "log/storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "log/storage/append.go", `l.Health().resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
-	add("IgnoreEpochs", "the check judges a batch's epoch", plainModel, "log/storage/scan.go", `cmp.Or(v.judge.Epoch(b, v.last), v.judge.Listed(b, v.last))`, `""`)
+	add("IgnoreEpochs", "the check judges a batch's epoch", plainModel, "log/storage/scan.go", `v.checkEpoch(b)`, `""`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "log/storage/scan.go", `p == nil || p.Confirmed || !p.AfterGap() {`, `p == nil || true {`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "log/storage/recover_batch.go", `err = l.checkMoved(p.s, p.pos, p.next, facts)`, `_ = p`)
 	add("FillThinned", "an old gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "log/storage/scan_gaps.go", `case !b.Full &&`, `case false &&`)
