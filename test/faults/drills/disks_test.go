@@ -65,13 +65,15 @@ func (c *cluster) replaceDisk(id, n int) {
 	c.format(id)
 }
 
-// snapshot copies the disks of a running node as they are at one instant.
+// snapshot copies the disks of a running node as they are at one instant. All nodes stand still
+// meanwhile. If the copy is slow, the others would otherwise replace that node's leaders.
 func (c *cluster) snapshot(id int) {
-	c.nodes.Freeze(c.nodes.Node(id))
+	running := c.nodes.Live()
+	c.nodes.Freeze(running...)
 	for _, disk := range c.disks(id) {
 		c.copyDir(disk, disk+".snapshot")
 	}
-	c.nodes.Thaw(c.nodes.Node(id))
+	c.nodes.Thaw(running...)
 }
 
 // restoreSnapshots puts the snapshots of stopped nodes in place of their disks.
