@@ -182,13 +182,8 @@ func (b Batch) CRC() uint32 {
 // Digest identifies a batch by its header: its offset, its leader epoch and its checksum. The
 // digest of several batches is the sum of theirs. It is stored on disk, so it must never change.
 func (b Batch) Digest() uint64 {
-	return DigestOf(int64(binary.BigEndian.Uint64(b)), b.PartitionLeaderEpoch(), b.CRC())
-}
-
-// DigestOf returns the digest of a batch with these fields in its header.
-func DigestOf(offset kafka.Offset, epoch kafka.LeaderEpoch, crc uint32) uint64 {
 	mix := func(x uint64) uint64 { x *= 0x9e3779b97f4a7c15; return x ^ x>>32 }
-	return mix(mix(mix(uint64(offset)+1) ^ uint64(epoch)<<32 ^ uint64(crc)))
+	return mix(mix(mix(binary.BigEndian.Uint64(b)+1) ^ uint64(b.PartitionLeaderEpoch())<<32 ^ uint64(b.CRC())))
 }
 
 // ComputeCRC computes the checksum of the batch's bytes. The batch must be complete.

@@ -23,10 +23,10 @@ const (
 	// no waiver, and the run ends at once.
 	committedNowhere Excuse = "the high watermark has passed records whose only copy is damaged"
 
-	// A flipped bit moves a batch within a gap or raises its epoch, and rot, a removal or a full
-	// disk takes the header index. Or a batch without an entry of its own moves within a gap, and
-	// the batch right before it is damaged. The waiver covers the batch's old and new offsets.
-	unwitnessedFlip Excuse = "an offset or an epoch has flipped, and a second fault has taken the header index or the batch before"
+	// A flipped bit moves a batch within a gap, and rot, a removal or a full disk takes the header
+	// index. Or the batch has no entry of its own, and the one right before it is damaged. The
+	// waiver covers the batch's old and new offsets.
+	unwitnessedFlip Excuse = "a batch has moved within a gap, and a second fault has taken the header index or the batch before"
 )
 
 // These runs are abandoned, because they would wait for a person whom the simulator doesn't play.

@@ -26,10 +26,6 @@ const epochBegin, epochEnd = 12, 16
 
 func (s batchStart) offset() kafka.Offset { return kafka.Offset(binary.BigEndian.Uint64(s[:])) }
 
-func (s batchStart) epoch() kafka.LeaderEpoch {
-	return kafka.LeaderEpoch(binary.BigEndian.Uint32(s[epochBegin:]))
-}
-
 // noteFlip notes that a fault has changed the offset or the epoch of a batch.
 func (d *decay) noteFlip(was, is batchStart) {
 	written, flipped := d.flipped[was]
@@ -95,8 +91,7 @@ func (d *partitions) rotHeaderIndex(r *rand.Rand) {
 }
 
 // waiveUnwitnessed looks at a segment after a fault. Without the header index, nothing shows that
-// an epoch has risen, or that a batch has moved within a gap. A batch without an entry of its own
-// also needs the one right before it.
+// a batch has moved within a gap. One without an entry of its own also needs the batch before it.
 func (d *partitions) waiveUnwitnessed(n *raftNode, l *storage.Log, s file) {
 	tp, entries := l.Partition(), n.headerEntries(s)
 	// A full disk takes an index too. The simulator accepts no other reason for a missing one.
@@ -107,8 +102,7 @@ func (d *partitions) waiveUnwitnessed(n *raftNode, l *storage.Log, s file) {
 		positions, batches = append(positions, at), append(batches, b)
 	}
 	for i, b := range batches {
-		written, flipped := d.flipped[batchStart(b)]
-		if !flipped {
+		if _, flipped := d.flipped[batchStart(b)]; !flipped {
 			continue
 		}
 		covered, hasEntry := coverage(entries, positions[i])
@@ -124,8 +118,7 @@ func (d *partitions) waiveUnwitnessed(n *raftNode, l *storage.Log, s file) {
 		}
 		was, is := d.writtenOffsets(tp, b), offsetsOf(tp, b)
 		moved := was != is && gap.contains(is) && is.end <= d.cleaned[tp.Partition]
-		raised := was == is && b.PartitionLeaderEpoch() > written.epoch()
-		if (unindexed && (moved || raised)) || (moved && afterDamage && !hasEntry) {
+		if moved && (unindexed || (afterDamage && !hasEntry)) {
 			d.c.w.waive(unwitnessedFlip, offsetRange{tp, min(was.first, is.first), max(was.end, is.end)}, "D2", "R3", "R8", "R9", "T1", "T2")
 		}
 	}

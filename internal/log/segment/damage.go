@@ -27,6 +27,15 @@ type Damage struct {
 	// Either that batch has moved, or the file has lost its end. Below the border, a scan accepts
 	// the batch, so only the list of segments can remember the loss.
 	EndInDoubt bool
+	// Doubt is one of its batches that may be intact; see Judge.Listed.
+	Doubt Doubt
+}
+
+// Doubt names a batch whose leader epoch has either flipped, or has fallen out of the history. The
+// zero value stands for none.
+type Doubt struct {
+	Offset kafka.Offset
+	Digest uint64
 }
 
 // Kind is the state of a damaged range.

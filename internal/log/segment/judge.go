@@ -36,15 +36,9 @@ type Judge struct {
 	skipped  bool                // damaged entries lie between run and upcoming
 	last, to int64               // the positions around the last batch
 
-	mayDoubt bool // see Listed
-
 	Stale        bool // the index has turned out to be stale
 	Damaged      bool // it has a damaged entry
 	Contradicted bool // a batch has another offset or epoch than it says
-
-	// Doubt is how the segment's digest would change if the batches that Listed has doubted had
-	// the history's epochs. It is 0 if there are none.
-	Doubt uint64
 }
 
 // History is a log's leader epoch history.
@@ -67,7 +61,6 @@ const noEntry = math.MaxUint32
 // close the result, also after an error.
 func (s *Segment) NewJudge(pos int64, ahead peeker) (Judge, error) {
 	j := s.JudgeWithoutIndex(ahead)
-	j.mayDoubt = s.digest.Load() != 0 && !s.TrustsEpochs.Load()
 	x := s.headerFile()
 	if x == nil {
 		return j, nil
@@ -86,6 +79,7 @@ func (s *Segment) NewJudge(pos int64, ahead peeker) (Judge, error) {
 func JudgeFiles(base kafka.Offset, index vfs.File, log *Window, epochs History) (*Judge, error) {
 	s := &Segment{Base: base}
 	s.SetEnd(base+math.MaxInt32+1, 0)
+	s.TrustEpochs() // there is no replica to ask
 	j := s.JudgeWithoutIndex(log)
 	j.epochs = epochs
 	return &j, j.open(index, 0)
@@ -214,8 +208,8 @@ func (j *Judge) otherEpoch(b *IntactBatch) string {
 //     lower one, which never happens in the metadata log.
 //   - A neighbor differs in the same way, so it is the history that is wrong.
 //
-// A flipped bit can raise an epoch too. So a batch without an entry is doubted in the first case,
-// if its segment has a digest. A scan then either proves the flip, or sets TrustsEpochs.
+// A flipped bit can raise an epoch too. So in the first case, a single batch without an entry is a
+// fault, and gets b.Doubted. The repair then replaces it, or calls Segment.TrustEpochs.
 func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	listed, known := j.epochs.ExpectedEpoch(b.Next-1, b.Epoch)
 	differs := func(last kafka.Offset, epoch kafka.LeaderEpoch) bool {
@@ -223,7 +217,7 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 		return known && epoch == b.Epoch && epoch != listed
 	}
 	mayHaveFallen := b.Epoch > listed && j.epochs.EpochsMayFall()
-	doubted := mayHaveFallen && j.mayDoubt && !j.inRun && !j.Stale
+	doubted := mayHaveFallen && !j.inRun && !j.s.trustsEpochs.Load()
 	switch {
 	case b.Epoch < kafka.NoLeaderEpoch:
 		return fmt.Sprintf("the batch has leader epoch %d", b.Epoch)
@@ -236,15 +230,16 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 	}
 	if h := j.ahead.Peek(b.To); h != nil && differs(h.LastOffset(), h.PartitionLeaderEpoch()) {
 		if doubted { // a reader wouldn't see that neighbor once it counts as damaged
-			j.s.TrustsEpochs.Store(true)
+			j.s.TrustEpochs()
 		}
 		return ""
 	}
-	if doubted {
-		j.Doubt += record.DigestOf(b.First, listed, b.CRC) - b.Digest
-	}
+	b.Doubted = doubted
 	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.Epoch, logfile.EpochsFile, listed)
 }
+
+// TrustEpochs ends the doubts of Judge.Listed, until the log is opened again.
+func (s *Segment) TrustEpochs() { s.trustsEpochs.Store(true) }
 
 // Bounds compares a batch with the offsets of its segment, which ends before end.
 func (j *Judge) Bounds(b *IntactBatch, end kafka.Offset) (fault string) {

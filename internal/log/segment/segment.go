@@ -37,8 +37,8 @@ type Segment struct {
 	adopted    atomic.Bool
 	// txnIndexDamaged is set while the transaction index is known to be undecodable.
 	txnIndexDamaged atomic.Bool
-	// TrustsEpochs is set once a doubt has stayed without proof; see Judge.Listed.
-	TrustsEpochs atomic.Bool
+	// trustsEpochs is set once the log is known to have fallen epochs here; see Judge.Listed.
+	trustsEpochs atomic.Bool
 	// newest is the largest timestamp of a closed segment, or 0 if the indexes must be asked.
 	newest atomic.Int64
 	// recent refers to the newest batch in memory, or is 0; see recent.go.

@@ -39,6 +39,7 @@ type IntactBatch struct {
 	Before      kafka.Offset // the offset after the previous intact batch
 	AfterDamage bool
 	Confirmed   bool // its offset is known to be right
+	Doubted     bool // its only fault is a leader epoch that may be right; see Judge.Listed
 }
 
 // placeOf returns the fields of a header that a Judge needs.

@@ -240,8 +240,7 @@ func TestEveryBitOfHeaderIndexFlips(t *testing.T) {
 	}
 }
 
-// A flipped epoch reaches no consumer if a second fault takes the header index, because the digest
-// proves it.
+// A flipped epoch reaches no consumer if a second fault takes the header index.
 func TestEpochFlipsBesideHeaderIndex(t *testing.T) {
 	f := func(fault string, batches int, harm func(*sample, *Log) *Log) {
 		t.Helper()
@@ -259,7 +258,6 @@ func TestEpochFlipsBesideHeaderIndex(t *testing.T) {
 		}
 	}
 	f("no indexes", len(plainOffsets), func(_ *sample, l *Log) *Log { return dropHeaders(t, l) })
-	// After a start, only the first segment has a digest.
 	f("damaged entries", 4, func(s *sample, l *Log) *Log {
 		must(t, l.dir.Close(1))
 		edit(t, s.fsys, firstHeaders, func(entries []byte) []byte { return make([]byte, len(entries)) })
@@ -276,7 +274,7 @@ func dropHeaders(t *testing.T, l *Log) *Log {
 }
 
 // A restored log can have a single batch in an epoch that its history has dropped. A consumer gets
-// it after one scan at most, whatever has happened to the header index.
+// it once the repair has ended the doubt, whatever has happened to the header index.
 func TestFallenEpochStaysReadable(t *testing.T) {
 	epochs := []kafka.LeaderEpoch{4, 1000, 5, 5, 5}
 	f := func(what string, intact int, harm func(*sample, *Log) *Log) {
@@ -291,6 +289,9 @@ func TestFallenEpochStaysReadable(t *testing.T) {
 		l = harm(s, l)
 		_, _ = s.consume(t, what, l, 0) // it may ask for the scan
 		l.Health().CheckSuspectsNow()
+		if ds := l.Damage(); ds != nil && ds[0].Doubt != (segment.Doubt{}) {
+			must(t, l.Health().TrustEpochs(ds[0], time.UnixMilli(1000), func(int) error { return nil }))
+		}
 		dropHeaders(t, l) // there may be no space for a new one
 		if next, err := s.consume(t, what, l, 0); next != intact {
 			t.Errorf("%s: a consumer stops at batch %d, want %d: %v", what, next, intact, err)
@@ -318,7 +319,7 @@ func TestFallenEpochStaysReadable(t *testing.T) {
 	f("a later epoch that has flipped", 5, func(s *sample, l *Log) *Log {
 		b := s.batches[3]
 		must(t, s.fsys.FlipBit(b.file, int64(8*(b.pos+12))))
-		s.note(t, l) // the digest proves neither doubt
+		s.note(t, l)
 		return dropHeaders(t, seal(l))
 	})
 	epochs[2] = 1000

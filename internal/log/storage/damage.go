@@ -239,6 +239,23 @@ func (h Health) check(s *segment.Segment, uncached bool, pace func(int) error) e
 	return err
 }
 
+// TrustEpochs scans the segment of a range again, and takes its doubted batches as they are. See
+// CheckSegment for pace.
+func (h Health) TrustEpochs(d segment.Damage, now time.Time, pace func(int) error) error {
+	l := h.log
+	v := l.view.Load()
+	s := v.segments[v.floor(d.Segment)]
+	if !slices.Contains(s.AllDamages(), d) {
+		return ErrChanged
+	}
+	s.TrustEpochs()
+	if err := h.check(s, false, pace); err != nil {
+		return err
+	}
+	_ = h.ResumeProducers(now) // appends get the error
+	return nil
+}
+
 // scanStable scans a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
 func (h Health) scanStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*scanner)) error {

@@ -142,15 +142,10 @@ func (v *scanner) read(uncached bool, pace func(int) error) error {
 }
 
 // readFile scans f, whose bytes it takes from content. If the header index turns out to be of no
-// use, it begins again without it. So it does after a doubt that the digest doesn't prove.
+// use, it begins again without it.
 func (v *scanner) readFile(f vfs.File, content segment.Source, pace func(int) error) error {
 	unused := *v
 	err := v.readOnce(f, content, pace)
-	if unproven := v.judge.Doubt != 0 && v.digestOfAll+v.judge.Doubt != v.listed.Digest; unproven && err == nil {
-		v.s.TrustsEpochs.Store(true)
-		*v = unused
-		err = v.readOnce(f, content, pace)
-	}
 	outvoted := v.judge.Contradicted && v.sealed && v.digestOfAll == v.listed.Digest
 	replaceable := v.judge.Damaged && v.sealed && v.found == nil
 	if useless := v.judge.Stale || outvoted || replaceable; err != nil || !useless {
@@ -284,6 +279,9 @@ func (v *scanner) run(onDisk int64) {
 			v.damaged(pos, b.To, fault)
 		} else {
 			v.entries.Add(&b)
+		}
+		if b.Doubted {
+			v.found[len(v.found)-1].Doubt = segment.Doubt{Offset: b.First, Digest: b.Digest}
 		}
 		if a := v.headers.adoption; a != nil && v.found == nil {
 			a.Add(v.s, &b)

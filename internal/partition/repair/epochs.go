@@ -23,6 +23,18 @@ func (r *Replicas) contradictsEpochs(b Batch) bool {
 	return !(mayBeInGap && hasNext && own < b.Epoch && b.Epoch <= next)
 }
 
+// hasDoubted reports whether a replica has the doubted batch too. Its epoch has then not flipped.
+func (q *inquiry) hasDoubted(id kafka.BrokerID) bool {
+	theirs := q.fetchBatch(id, q.d.Doubt.Offset).Batches
+	return len(theirs) > 0 && theirs[0].Digest == q.d.Doubt.Digest
+}
+
+// nobodyHasBetter reports whether all replicas have answered that they lack the doubted offset.
+func (q *inquiry) nobodyHasBetter() bool {
+	offset := max(q.d.Doubt.Offset, q.Start)
+	return slices.ContainsFunc(q.all.lost, func(s Span) bool { return s.Contains(offset) })
+}
+
 // EpochStart returns where a leader epoch begins within a torn range, or the end of the range. The
 // batch after the range has that epoch. Recovery took it for the first one, because a history is
 // only written with a sync. The error says that only a silent replica may know better.

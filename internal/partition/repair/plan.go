@@ -11,6 +11,9 @@ package repair
 //
 // The table is frozen. A case that ends in a safe wait with a way out gets no further rule.
 //
+// A range with a Doubt may be no damage at all. It gets TrustEpochs if another replica has the same
+// batch, or if none has a better one; see epochs.go.
+//
 // For row 1 see gather.go, for row 2 loss.go, and for row 3 donor.go. Keep is GiveUp for a readable
 // range that needs no new file, and Lost is Wait for lost offsets. If a transaction's outcome would
 // be a guess, GiveUp becomes Lost; see markers.go.
@@ -19,6 +22,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -35,6 +39,7 @@ const (
 	GiveUp                       // like Patch, but Plan.Fill lacks Plan.Lost
 	TakeCompacted                // replace the log below Plan.Cut with a donor's
 	BeginAgain                   // set the log aside, and copy the leader's
+	TrustEpochs                  // take the batch of Range.Doubt as it is
 )
 
 // Plan is the result of asking the other replicas about a Range.
@@ -112,8 +117,15 @@ func (r *Replicas) Plan(d Range) Plan {
 
 // decide goes through the table. An error is the reason for Wait.
 func (q *inquiry) decide() (Plan, error) {
+	doubted := q.d.Doubt != Doubt{}
+	if doubted && slices.ContainsFunc(q.Others, q.hasDoubted) {
+		return Plan{Verdict: TrustEpochs}, nil
+	}
 	if p, found, err := q.findSame(); found || err != nil { // row 1
 		return p, err
+	}
+	if doubted && q.nobodyHasBetter() {
+		return Plan{Verdict: TrustEpochs}, nil
 	}
 	loss, notLost := q.findLoss()
 	ordered := notLost == nil && loss.within(q.d.Skip)

@@ -54,12 +54,20 @@ type Range struct {
 	// Size and Digest describe the batches that the range had. They are 0 if they aren't known.
 	Size   int64
 	Digest uint64
+	// Doubt is one of its batches that is intact, but has a higher leader epoch than the history.
+	Doubt Doubt
 	// Skip has the offsets that an operator gives up, if they are lost.
 	Skip Span
 	// SkipCanWait is set while that order is new. Another replica may then carry it out first.
 	SkipCanWait bool
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
+}
+
+// Doubt names a batch by its first offset and its digest. The zero value stands for none.
+type Doubt struct {
+	Offset kafka.Offset
+	Digest uint64
 }
 
 // Kind is what is wrong with a Range.

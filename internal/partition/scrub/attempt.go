@@ -76,7 +76,11 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 	}
 	var plans []repair.Plan
 	for _, d := range damage {
-		plans = append(plans, a.plan(d))
+		p := a.plan(d)
+		if p.Verdict == repair.TrustEpochs {
+			return a.trustEpochs(d)
+		}
+		plans = append(plans, p)
 	}
 	loss, err := a.findLoss(damage, plans)
 	gapWillDo := err == nil && !loss.NeedsPatch()
@@ -104,6 +108,15 @@ func (a *attempt) repairSegment(damage []segment.Damage) []repair.Finding {
 		a.skipFailed(plans, err)
 	}
 	return findingsOf(damage, plans, err)
+}
+
+// trustEpochs ends a doubt. The next attempt gets whatever other damage the segment has.
+func (a *attempt) trustEpochs(d segment.Damage) []repair.Finding {
+	if err := a.log.Health().TrustEpochs(d, a.o.Now(), a.unpaced); err != nil {
+		return []repair.Finding{findingOf(d, err.Error())}
+	}
+	a.o.Log.Info("keeping a batch whose leader epoch is higher than in "+logfile.EpochsFile+", as after a restore", "partition", a.log.Partition(), "offset", d.Doubt.Offset)
+	return nil
 }
 
 // want notes the plan of a range that needs a copy. The ranges ascend, so the last cut is the
@@ -244,6 +257,7 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 	}
 	return repair.Range{
 		Span: span(d), Kind: a.kindOf(d), SegmentEnd: a.log.Health().SegmentEnd(d.Segment), Size: d.Size, Digest: d.Digest, Skip: a.skip,
+		Doubt:       repair.Doubt(d.Doubt),
 		SkipCanWait: a.o.Now().Sub(a.skipSince).Abs() < skipPatience,
 		Bytes:       func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
@@ -405,7 +419,7 @@ func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside
 	var spans []repair.Span
 	for _, d := range damage {
 		spans = append(spans, span(d))
-		if d.Kind == segment.Gap {
+		if mayBeNoFault(d) {
 			a.found(a.log, d)
 		}
 	}

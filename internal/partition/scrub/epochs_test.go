@@ -146,3 +146,82 @@ func TestFlippedEpochInDamagedLog(t *testing.T) {
 		})
 	}
 }
+
+// restartWithoutHeaders leaves the log as Kafka, an older release or a full disk would.
+func (n *node) restartWithoutHeaders() {
+	n.must(n.dir.Close(1))
+	n.removeAll(logfile.HeaderIndexSuffix)
+	n.start()
+}
+
+// Without a header index, only another replica tells a flipped epoch from a fallen one. No consumer
+// gets the batch before that.
+func TestRaisedEpochWithoutHeaderIndex(t *testing.T) {
+	endings := map[string]func(*node){
+		"stopped": (*node).restartWithoutHeaders,
+		"crashed": func(n *node) { n.sync(); n.removeAll(logfile.HeaderIndexSuffix); n.kill() },
+	}
+	for name, end := range endings {
+		for damaged := range 4 {
+			t.Run(fmt.Sprint(name, damaged), func(t *testing.T) {
+				inWorld(t, false, func(w *world, n *node) {
+					w.writeEpochs(0, 0, 1, 1)
+					n.flip(n.batches()[damaged], 15, 2)
+					end(n)
+					w.asked = func(*node) error { return errors.New("timeout") }
+					for range 2 {
+						if _, err := n.consume(kafka.Offset(damaged)); err == nil {
+							w.failf("a consumer gets the batch")
+						}
+						n.steps(stuckAttempts)
+					}
+					w.asked = nil
+					w.settle()
+					n.verify()
+					if found := n.options.Stats.Found.Load(); found != 1 {
+						w.failf("found %d damaged ranges, want 1", found)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A single batch whose epoch has fallen is doubted too. It stays as soon as another replica has the
+// same, or all have answered.
+func TestFallenEpochWithoutHeaderIndex(t *testing.T) {
+	others := map[string]func(w *world){
+		"have an index": func(*world) {},
+		"have none": func(w *world) {
+			w.nodes[1].restartWithoutHeaders()
+			w.nodes[2].restartWithoutHeaders()
+		},
+		"one is silent": func(w *world) {
+			w.asked = func(to *node) error { return map[bool]error{true: errors.New("timeout")}[to == w.nodes[1]] }
+		},
+	}
+	for name, prepare := range others {
+		for _, epochs := range [][]kafka.LeaderEpoch{{4, 1}, {1, 4, 1}, {0, 2, 4, 1, 1}} {
+			for _, compacted := range []bool{false, true} {
+				t.Run(fmt.Sprint(name, epochs, compacted), func(t *testing.T) {
+					inWorld(t, compacted, func(w *world, n *node) {
+						w.writeEpochs(epochs...)
+						n.restartWithoutHeaders()
+						prepare(w)
+						w.settle()
+						for _, o := range w.nodes {
+							o.verify()
+							for offset := range w.end() {
+								_, err := o.consume(offset)
+								w.must(err)
+							}
+							if found := o.options.Stats.Found.Load(); found > 0 || len(o.files(isAside)) > 0 {
+								w.failf("node %d found %d damaged ranges, or set files aside", o.id, found)
+							}
+						}
+					})
+				})
+			}
+		}
+	}
+}

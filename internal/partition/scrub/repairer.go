@@ -174,7 +174,7 @@ func (r *Repairer) examine(j *job) {
 	}
 	var findings []repair.Finding
 	for _, d := range damage {
-		if d.Kind == segment.Gap { // it is only a finding once an attempt has left it
+		if mayBeNoFault(d) { // it is only a finding once an attempt has left it
 			continue
 		}
 		findings = append(findings, findingOf(d, ""))
@@ -185,6 +185,11 @@ func (r *Repairer) examine(j *job) {
 	j.known, j.pause, j.stuck = damage, 0, 0
 	r.copier.cancel(j)
 	j.replica.SetFindings(findings, false)
+}
+
+// mayBeNoFault reports whether only the other replicas can tell if a range is damaged.
+func mayBeNoFault(d segment.Damage) bool {
+	return d.Kind == segment.Gap || d.Doubt != segment.Doubt{}
 }
 
 func (r *Repairer) found(l *storage.Log, d segment.Damage) {
