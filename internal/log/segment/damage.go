@@ -36,6 +36,8 @@ type Damage struct {
 type Doubt struct {
 	Offset kafka.Offset
 	Digest uint64
+	CRC    uint32
+	Full   bool // it has a record for each of its offsets
 }
 
 // Kind is the state of a damaged range.

@@ -241,6 +241,31 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 // TrustEpochs ends the doubts of Judge.Listed, until the log is opened again.
 func (s *Segment) TrustEpochs() { s.trustsEpochs.Store(true) }
 
+// DoubtedEpoch returns the leader epoch of the batch that ends before an offset, if Judge.Listed
+// doubts it. Intact batches must lead to it from pos.
+func (s *Segment) DoubtedEpoch(pos int64, end kafka.Offset) (_ kafka.LeaderEpoch, ok bool) {
+	f, err := s.File.Use()
+	if err != nil {
+		return kafka.NoLeaderEpoch, false
+	}
+	defer s.File.Release()
+	w := NewWindow(f, s.Size(), nil)
+	defer w.Close()
+	j, err := s.NewJudge(pos, w)
+	defer j.Close() //nolint:errcheck // a reader has reported the damage
+	for err == nil && 0 <= pos && pos < w.Size {
+		b, fault := w.Batch(pos)
+		if fault != "" || j.Offset(&b, kafka.NoOffset) != "" || j.Epoch(&b, nil) == "" || !b.Doubted {
+			break
+		}
+		if b.Next == end {
+			return b.Epoch, true
+		}
+		pos = b.To
+	}
+	return kafka.NoLeaderEpoch, false
+}
+
 // Bounds compares a batch with the offsets of its segment, which ends before end.
 func (j *Judge) Bounds(b *IntactBatch, end kafka.Offset) (fault string) {
 	if b.First < j.s.Base || b.Next <= b.First || b.Next > end || !j.s.Fits(b.Next-1) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/border"
+	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/vfs"
@@ -252,7 +253,14 @@ func (h Health) TrustEpochs(d segment.Damage, now time.Time, pace func(int) erro
 	if err := h.check(s, false, pace); err != nil {
 		return err
 	}
-	_ = h.ResumeProducers(now) // appends get the error
+	// Recovery rebuilds no transaction index of a damaged segment, nor any without the producers.
+	end := v.baseAfter(s)
+	if h.AwaitsRepair() {
+		end = l.EndOffset()
+	}
+	if h.ResumeProducers(now) == nil { // otherwise appends get the error
+		_ = l.checkAborted(disk.Upkeep, s.Base, end) // readers check again
+	}
 	return nil
 }
 

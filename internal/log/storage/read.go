@@ -204,10 +204,15 @@ func (l *Log) ReadToCopy(by disk.Reader, offset kafka.Offset, maxBytes int, minO
 }
 
 // EpochOfBatchBefore reads the leader epoch of the batch that ends right before an offset. ok is
-// false if there is no such batch, or if it can't be read.
+// false if there is no such batch, or if it can't be read. A doubted batch counts: a follower that
+// ends with the same one would otherwise truncate it.
 func (l *Log) EpochOfBatchBefore(end kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
-	b, ok := l.batchWith(end - 1)
-	if !ok || b.Last != end-1 || b.Epoch == kafka.NoLeaderEpoch {
+	b, err := l.batchWith(end - 1)
+	if c, damaged := errors.AsType[*logfile.CorruptError](err); damaged {
+		v := l.view.Load()
+		return v.segments[v.floor(end-1)].DoubtedEpoch(c.Position, end)
+	}
+	if err != nil || b.Last != end-1 || b.Epoch == kafka.NoLeaderEpoch {
 		return kafka.NoLeaderEpoch, false
 	}
 	return b.Epoch, true
@@ -215,15 +220,18 @@ func (l *Log) EpochOfBatchBefore(end kafka.Offset) (epoch kafka.LeaderEpoch, ok 
 
 // EpochOfBatchFrom is like EpochOfBatchBefore, for the batch that begins at an offset.
 func (l *Log) EpochOfBatchFrom(first kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
-	b, ok := l.batchWith(first)
-	return b.Epoch, ok && b.Base == first
+	b, err := l.batchWith(first)
+	return b.Epoch, err == nil && b.Base == first
 }
 
 // batchWith returns the first batch that a read from an offset gets.
-func (l *Log) batchWith(offset kafka.Offset) (_ segment.BatchPlace, ok bool) {
-	s, _ := l.readCurrent(readMode{by: disk.Upkeep}, offset, 1, true, l.EndOffset()) // it reports its own errors
+func (l *Log) batchWith(offset kafka.Offset) (segment.BatchPlace, error) {
+	s, err := l.readCurrent(readMode{by: disk.Upkeep}, offset, 1, true, l.EndOffset()) // it reports its own errors
 	defer s.Release()
-	return s.first, s.Len() > 0
+	if s.Len() == 0 {
+		return s.first, cmp.Or(err, io.EOF)
+	}
+	return s.first, nil
 }
 
 func (l *Log) readCurrent(how readMode, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {

@@ -281,7 +281,7 @@ func (v *scanner) run(onDisk int64) {
 			v.entries.Add(&b)
 		}
 		if b.Doubted {
-			v.found[len(v.found)-1].Doubt = segment.Doubt{Offset: b.First, Digest: b.Digest}
+			v.found[len(v.found)-1].Doubt = segment.Doubt{Offset: b.First, Digest: b.Digest, CRC: b.CRC, Full: b.Full}
 		}
 		if a := v.headers.adoption; a != nil && v.found == nil {
 			a.Add(v.s, &b)

@@ -122,6 +122,9 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 	if r.contradictsEpochs(b) {
 		return final{&otherEpoch{id, b, own}}
 	}
+	if r.planned.Doubt.rulesOut(b) {
+		return lacks(id, "has other records at offset %d", r.planned.Doubt.Offset)
+	}
 	return nil
 }
 

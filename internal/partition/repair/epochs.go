@@ -2,6 +2,7 @@ package repair
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"slices"
 
@@ -27,6 +28,12 @@ func (r *Replicas) contradictsEpochs(b Batch) bool {
 func (q *inquiry) hasDoubted(id kafka.BrokerID) bool {
 	theirs := q.fetchBatch(id, q.d.Doubt.Offset).Batches
 	return len(theirs) > 0 && theirs[0].Digest == q.d.Doubt.Digest
+}
+
+// rulesOut reports whether b has the doubted offset, but other records. The doubted batch has the
+// right checksum, so the two logs have diverged, and b says nothing about its epoch.
+func (d Doubt) rulesOut(b Batch) bool {
+	return d.Full && b.Full && b.First <= d.Offset && d.Offset <= b.Last && binary.BigEndian.Uint32(b.Bytes[b.Body-4:]) != d.CRC
 }
 
 // nobodyHasBetter reports whether all replicas have answered that they lack the doubted offset.

@@ -68,6 +68,8 @@ type Range struct {
 type Doubt struct {
 	Offset kafka.Offset
 	Digest uint64
+	CRC    uint32
+	Full   bool // see Batch
 }
 
 // Kind is what is wrong with a Range.

@@ -28,8 +28,8 @@ type damage struct {
 //
 // Clients give up after CORRUPT_MESSAGE. So while a repair may succeed, they get an error after
 // which they look for the leader and try again. So they do until a scan has found
-// the damage, because it may lie next to their records, and while records are only missing, because
-// even an only replica then goes on without them.
+// the damage, because it may lie next to their records, and while records are only missing or
+// doubted, because even an only replica then goes on.
 func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	if err == nil {
 		return nil
@@ -44,8 +44,10 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	}
 	p, _ := r.state()
 	awaitsScan := !c.Known && len(r.Findings()) == 0
-	onlyMissing := c.Known && !slices.ContainsFunc(r.Log().Damage(), func(d segment.Damage) bool { return !d.Kind.Gone() && d.Kind != segment.Gap })
-	mayHeal := len(p.Replicas) > 1 || r.Log().Health().HasTears() || awaitsScan || onlyMissing
+	endsAlone := c.Known && !slices.ContainsFunc(r.Log().Damage(), func(d segment.Damage) bool {
+		return !d.Kind.Gone() && d.Kind != segment.Gap && d.Doubt == segment.Doubt{}
+	})
+	mayHeal := len(p.Replicas) > 1 || r.Log().Health().HasTears() || awaitsScan || endsAlone
 	if mayHeal && !reader.Repairing && !r.damage.hopeless.Load() {
 		return kerr.KafkaStorageError.With("%v", err)
 	}
