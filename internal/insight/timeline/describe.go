@@ -205,17 +205,17 @@ func (d *Describer) addNode(image *metadata.Image, record schema.Record) {
 	}
 	switch r := record.(type) {
 	case *schema.RegisterBrokerRecord:
-		detail := fmt.Sprintf("epoch %d, incarnation %v, rack %s", r.BrokerEpoch, r.IncarnationID, *cmp.Or(r.Rack, new(None)))
+		detail := fmt.Appendf(nil, "epoch %d, incarnation %v, rack %s", r.BrokerEpoch, r.IncarnationID, *cmp.Or(r.Rack, new(None)))
 		for _, e := range r.EndPoints {
-			detail += fmt.Sprintf(", %s://%s:%d", e.Name, e.Host, e.Port)
+			detail = fmt.Appendf(detail, ", %s://%s:%d", e.Name, e.Host, e.Port)
 		}
-		emit(Register, Broker, r.BrokerID, detail)
+		emit(Register, Broker, r.BrokerID, string(detail))
 	case *schema.RegisterControllerRecord:
-		detail := fmt.Sprintf("incarnation %v", r.IncarnationID)
+		detail := fmt.Appendf(nil, "incarnation %v", r.IncarnationID)
 		for _, e := range r.EndPoints {
-			detail += fmt.Sprintf(", %s://%s:%d", e.Name, e.Host, e.Port)
+			detail = fmt.Appendf(detail, ", %s://%s:%d", e.Name, e.Host, e.Port)
 		}
-		emit(Register, Controller, r.ControllerID, detail)
+		emit(Register, Controller, r.ControllerID, string(detail))
 	case *schema.UnregisterBrokerRecord:
 		emit(Unregister, Broker, r.BrokerID, "")
 	case *schema.UnregisterControllerRecord:

@@ -181,3 +181,20 @@ func TestVisible(t *testing.T) {
 	f("alter-config t 1 2 alice; create-acl bob; elect-leader 49 [{t 0 1 2}]; reset-offsets g 1 [{t 0 5 0}]",
 		"DESCRIBE kafka-cluster", "DESCRIBE t", "DESCRIBE_CONFIGS t", "DESCRIBE g")
 }
+
+// The metadata loader describes each record, also at every start. So no list may cost its square.
+func TestManyListeners(t *testing.T) {
+	const listeners = 10_000
+	for _, r := range []schema.Record{
+		&schema.RegisterBrokerRecord{EndPoints: make([]schema.RegisterBrokerRecordBrokerEndpoint, listeners)},
+		&schema.RegisterControllerRecord{EndPoints: make([]schema.RegisterControllerRecordControllerEndpoint, listeners)},
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		new(Describer).Add(metadata.Empty(), r, Author{})
+		runtime.ReadMemStats(&after)
+		if each := (after.TotalAlloc - before.TotalAlloc) / listeners; each > 1000 {
+			t.Errorf("%T allocates %d bytes for each listener", r, each)
+		}
+	}
+}
