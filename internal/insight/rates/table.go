@@ -1,7 +1,6 @@
 package rates
 
 import (
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,9 +31,14 @@ type Table struct {
 type meter struct {
 	slot    atomic.Int64 // the one that in and out count for
 	in, out atomic.Int64
-	past    [slots]struct{ in, out int64 } // by slot modulo slots; zero for the current one
 	since   time.Time
+	// past is nil until a second slot has traffic, and once the meter has left the table. So a
+	// quiet partition needs little memory.
+	past *pastSlots
 }
+
+// pastSlots has the bytes by slot modulo slots. They are zero for the current slot.
+type pastSlots [slots]struct{ in, out int64 }
 
 // Source is a replica's access to the table. The zero value is ready.
 type Source struct {
@@ -96,6 +100,9 @@ func (t *Table) advance(s *Source, p kafka.TopicIDPartition, now time.Time) *met
 		m.since = time.Unix(0, led)
 	}
 	if last := m.slot.Load(); last < slot {
+		if m.past == nil {
+			m.past = new(pastSlots)
+		}
 		ended := &m.past[index(last)]
 		ended.in, ended.out = m.in.Swap(0), m.out.Swap(0)
 		for i := last + 1; i <= slot; i++ {
@@ -112,7 +119,12 @@ func index(slot int64) uint64 { return uint64(slot%slots+slots) % uint64(slots) 
 func (t *Table) pruneLocked(slot int64) {
 	if slot > t.pruned || slot < t.pruned-1 {
 		t.pruned = slot
-		maps.DeleteFunc(t.meters, func(_ kafka.TopicIDPartition, m *meter) bool { return m.expired(slot) })
+		for p, m := range t.meters {
+			if m.expired(slot) {
+				m.past = nil // its Source still refers to the meter
+				delete(t.meters, p)
+			}
+		}
 	}
 }
 
@@ -130,7 +142,7 @@ func (t *Table) Report(now time.Time) Report {
 			continue
 		}
 		s := Served{In: m.in.Load(), Out: m.out.Load(), During: min(max(now.Sub(m.since), 0), window)}
-		for i, last := max(oldest, m.slot.Load()-slots+1), m.slot.Load(); i < last; i++ {
+		for i, last := max(oldest, m.slot.Load()-slots+1), m.slot.Load(); m.past != nil && i < last; i++ {
 			s.In, s.Out = s.In+m.past[index(i)].in, s.Out+m.past[index(i)].out
 		}
 		report[p] = s

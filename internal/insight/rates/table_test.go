@@ -91,3 +91,18 @@ func BenchmarkAdd(b *testing.B) {
 		x.Add(&x.Source, partition, start, 1000, 0)
 	}
 }
+
+// A replica keeps its last meter, and a broker may have 100,000 quiet ones.
+func TestQuietPartitionKeepsNoPast(t *testing.T) {
+	var b broker
+	now := b.serve(start, 1)
+	if b.meter.Load().past != nil {
+		t.Error("a single write has allocated the past slots")
+	}
+	now = b.serve(now, 60).Add(Window)
+	wantRate(t, now, 0, &b)
+	if b.meter.Load().past != nil {
+		t.Error("an expired meter keeps its past slots")
+	}
+	wantRate(t, b.serve(now, 60), 1000, &b)
+}
