@@ -47,10 +47,6 @@ type File struct {
 	opening sync.Mutex
 	name    string // guarded by opening; changes when the file is renamed
 
-	// unsynced is set if this process has written data it hasn't synced yet. Network file systems
-	// can return an error from Close. Such an error can only mean lost data if unsynced is true.
-	unsynced atomic.Bool
-
 	prev, next *File // guarded by files.mu
 
 	mu   sync.Mutex // guards the fields below
@@ -62,6 +58,11 @@ type File struct {
 	failed error
 	listed bool // among the candidates; a change also needs files.mu
 	used   bool // since it became the newest candidate
+
+	// unsynced is set if this process has written data it hasn't synced yet. Network file systems
+	// can return an error from Close. Such an error can only mean lost data if unsynced is true. It
+	// needs no lock, and is last because it fills the padding there.
+	unsynced atomic.Bool
 }
 
 // handle is an open file that tracks unsynced writes.

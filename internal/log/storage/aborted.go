@@ -32,12 +32,12 @@ type txnIndexCheck struct {
 	inherited kafka.Offset
 	// replayed is the last result of openBefore, or nil. Log.flushing guards it.
 	replayed *openTxns
-	// reordered has the base offsets of the segments whose index checkOrder has rebuilt. Entries
-	// around a lost marker can stay out of order, and must not cause a rebuild at each read.
-	reordered sync.Map
 
 	mu     sync.Mutex
 	ranges []offsetRange // below inherited; ascending, with gaps between them
+	// reordered has the base offsets of the segments whose index checkOrder has rebuilt. Entries
+	// around a lost marker can stay out of order, and must not cause a rebuild at each read.
+	reordered map[kafka.Offset]bool
 }
 
 type offsetRange struct{ first, end kafka.Offset }

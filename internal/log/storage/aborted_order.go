@@ -28,7 +28,7 @@ func (l *Log) checkOrder(from, to kafka.Offset) error {
 	c := &l.checkedTxns
 	wrong := l.view.Load().outOfOrder(from, to, c.inherited)
 	for s := range wrong {
-		if _, done := c.reordered.Load(s.Base); done {
+		if c.isReordered(s.Base) {
 			delete(wrong, s)
 		}
 	}
@@ -39,9 +39,24 @@ func (l *Log) checkOrder(from, to kafka.Offset) error {
 		return err
 	}
 	for s := range wrong {
-		c.reordered.Store(s.Base, true)
+		c.addReordered(s.Base)
 	}
 	return nil
+}
+
+func (c *txnIndexCheck) isReordered(base kafka.Offset) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reordered[base]
+}
+
+func (c *txnIndexCheck) addReordered(base kafka.Offset) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.reordered == nil {
+		c.reordered = map[kafka.Offset]bool{}
+	}
+	c.reordered[base] = true
 }
 
 // outOfOrder follows a search for [from, to) through the entries with markers below end. It returns
