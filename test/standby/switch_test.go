@@ -139,10 +139,11 @@ func runPromotions(t *testing.T, promotions int, formatArgs ...string) {
 		a, b = b, a
 	}
 	l.verify(a, func(producer, value string) bool {
-		pattern := "-*/*.diverged"
-		if strings.HasSuffix(producer, "transactional") { // it may have been aborted
-			pattern = "-*/*"
+		has := func(suffix string) bool {
+			pattern := producer + "-*/*" + suffix
+			return bytes.Contains(append(a.files(pattern), b.files(pattern)...), []byte(value))
 		}
-		return bytes.Contains(append(a.files(producer+pattern), b.files(producer+pattern)...), []byte(value))
+		mayBeAborted := strings.HasSuffix(producer, "transactional")
+		return has(".diverged") || (mayBeAborted && has(".log"))
 	})
 }
