@@ -252,8 +252,12 @@ func (s *Segment) DoubtedEpoch(pos int64, end kafka.Offset) (_ kafka.LeaderEpoch
 	w := NewWindow(f, s.Size(), nil)
 	defer w.Close()
 	j, err := s.NewJudge(pos, w)
-	defer j.Close() //nolint:errcheck // a reader has reported the damage
-	for err == nil && 0 <= pos && pos < w.Size {
+	if err != nil {
+		_ = j.Close() // a reader has reported the damage
+		return kafka.NoLeaderEpoch, false
+	}
+	defer j.Close() //nolint:errcheck // likewise
+	for 0 <= pos && pos < w.Size {
 		b, fault := w.Batch(pos)
 		if fault != "" || j.Offset(&b, kafka.NoOffset) != "" || j.Epoch(&b, nil) == "" || !b.Doubted {
 			break
