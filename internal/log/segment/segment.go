@@ -37,7 +37,7 @@ type Segment struct {
 	adopted    atomic.Bool
 	// txnIndexDamaged is set while the transaction index is known to be undecodable.
 	txnIndexDamaged atomic.Bool
-	// trustsEpochs is set once the log is known to have fallen epochs here; see Judge.Listed.
+	// trustsEpochs is set once a doubt has ended, and ends all others here; see Judge.Listed.
 	trustsEpochs atomic.Bool
 	// newest is the largest timestamp of a closed segment, or 0 if the indexes must be asked.
 	newest atomic.Int64
