@@ -8,7 +8,6 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/metadata/pair"
-	"github.com/highwater/highwater/internal/metadata/undelete"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -38,16 +37,8 @@ func TestRestoredOffsetsStay(t *testing.T) {
 // same load then moves it back to the fork, and saves it for an undelete.
 func TestSavedOffsetIsNotAheadOfFork(t *testing.T) {
 	w := newClassicWorld(t)
-	delta := w.withTopicT()
-	w.commit("g", "", nil, -1, 9, 100)
-
-	old := undelete.Topic{ID: metadatatest.TopicID(1), Name: "t", Deleted: w.Now.UnixMilli()}
-	for _, r := range old.Write(undelete.Layout{}) {
-		metadatatest.Replay(t, delta, r)
-	}
-	metadatatest.Replay(t, delta, &schema.RemoveTopicRecord{TopicID: old.ID},
-		metadatatest.Topic(2, "t"), metadatatest.Partition(2, 0, 1),
-		metadatatest.Topic(3, kafka.ConsumerOffsetsTopic), metadatatest.Partition(3, 0, 1))
+	delta, old := w.commitAndRecreateT()
+	metadatatest.Replay(t, delta, metadatatest.Topic(3, kafka.ConsumerOffsetsTopic), metadatatest.Partition(3, 0, 1))
 	before, _ := delta.Apply()
 	promoted := pair.State{Role: pair.Primary, Promotion: pair.Promotion{FirstLeaderEpoch: 100}}
 	receipt := []pair.Fork{
