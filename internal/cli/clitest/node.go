@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,14 +36,24 @@ type Node struct {
 	T    *testing.T
 	Addr string
 	Dir  string
-	node *node.Node
+
+	config *config.Broker
+	node   *node.Node // nil while it is stopped
 }
 
 const nodeProperties = `process.roles=broker,controller
-node.id=%[4]d
-controller.listener.names=CONTROLLER
+node.id=%[3]d
 listeners=PLAINTEXT://127.0.0.1:%[1]d,CONTROLLER://127.0.0.1:%[2]d
-controller.quorum.voters=%[4]d@127.0.0.1:%[2]d
+controller.quorum.voters=%[3]d@127.0.0.1:%[2]d
+`
+
+const brokerProperties = `process.roles=broker
+node.id=%d
+listeners=PLAINTEXT://127.0.0.1:%d
+controller.quorum.voters=%d@%s
+`
+
+const commonProperties = `controller.listener.names=CONTROLLER
 %s
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
@@ -64,8 +75,30 @@ func StartCluster(t *testing.T, cluster string, id int, settings ...string) *Nod
 	if err != nil {
 		t.Fatal(err)
 	}
+	return start(t, cluster, fmt.Sprintf(nodeProperties, ports[0], ports[1], id), ports[0], settings)
+}
+
+// StartBroker starts a node that is only a broker in v's cluster. See Start for settings.
+func (v *Node) StartBroker(id int, settings ...string) *Node {
+	v.T.Helper()
+	ports, err := freeport.Find(1)
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	meta, err := logfile.ReadMeta(osfs.New(""), v.Dir)
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	b := start(v.T, meta.ClusterID, fmt.Sprintf(brokerProperties, id, ports[0], v.config.NodeID, v.node.Addr("CONTROLLER")), ports[0], settings)
+	v.Settle()
+	return b
+}
+
+// start formats the directories of a node, and starts it.
+func start(t *testing.T, cluster, properties string, port int, settings []string) *Node {
+	t.Helper()
 	dir := t.TempDir()
-	text := config.FormatInternalReplication(1, 1) + fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")), id)
+	text := config.FormatInternalReplication(1, 1) + properties + fmt.Sprintf(commonProperties, config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
 	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", cluster, "-c", tooltest.WriteIn(t, dir, "server.properties", text)); status != 0 {
 		t.Fatal(out, errs)
 	}
@@ -88,13 +121,20 @@ func StartCluster(t *testing.T, cluster string, id int, settings ...string) *Nod
 			t.Fatal(err)
 		}
 	}
-	n, err := node.Start(t.Context(), node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	v := &Node{T: t, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0]), Dir: filepath.Join(dir, "data"), node: n}
+	v := &Node{T: t, Addr: fmt.Sprintf("127.0.0.1:%d", port), Dir: filepath.Join(dir, "data"), config: c}
+	v.Resume()
 	t.Cleanup(v.Stop)
 	return v
+}
+
+// Resume starts a stopped node, with the same settings and addresses.
+func (v *Node) Resume() {
+	v.T.Helper()
+	n, err := node.Start(v.T.Context(), node.Options{Config: v.config, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	v.node = n
 }
 
 // Stop stops the node. The end of the test does so too.
@@ -118,7 +158,8 @@ func (v *Node) Settle() {
 		return
 	}
 	// The broker's listener may need a login.
-	probe.Settle(v.T, probe.Node{Addr: v.node.Addr("CONTROLLER"), Applied: func() int64 { return v.Image().Provenance().Offset }})
+	addr := cmp.Or(v.node.Addr("CONTROLLER"), v.Addr)
+	probe.Settle(v.T, probe.Node{Addr: addr, Applied: func() int64 { return v.Image().Provenance().Offset }})
 }
 
 // Run runs a tool against the node and returns everything it printed.

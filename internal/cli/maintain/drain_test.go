@@ -2,6 +2,8 @@ package maintain
 
 import (
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -19,11 +21,16 @@ import (
 
 const savedFile = "/d/saved.diverged"
 
-// startWithLoss starts a broker that has no replicas, and reports a loss that doesn't expire.
+// recordLoss gives the log directory of a stopped broker a loss that doesn't expire.
+func recordLoss(dir string) {
+	ledger.New(osfs.New(""), dir).Record(loss.Loss{Topic: kafka.ClusterMetadataTopic, First: 3, Last: 5, Cause: loss.TornMetadata, Files: []string{savedFile}})
+}
+
+// startWithLoss starts a broker that has no replicas, and reports a loss.
 func startWithLoss(t *testing.T) *clitest.Node {
 	first := clitest.Start(t)
 	first.Stop()
-	ledger.New(osfs.New(""), first.Dir).Record(loss.Loss{Topic: kafka.ClusterMetadataTopic, First: 3, Last: 5, Cause: loss.TornMetadata, Files: []string{savedFile}})
+	recordLoss(first.Dir)
 	return clitest.Start(t, "log.dirs="+first.Dir)
 }
 
@@ -87,6 +94,41 @@ func TestRemovalNamesLosses(t *testing.T) {
 func TestUnregisterAcceptsLosses(t *testing.T) {
 	t.Parallel()
 	startWithLoss(t).Expect("no longer registered", unregister, "--id", "1", "--accept-loss")
+}
+
+// A broker can't acknowledge a loss in a failed log directory. The manual says to go on with the
+// removal, because no command refuses a stopped broker.
+func TestRemovalWithLossInFailedDirectory(t *testing.T) {
+	t.Parallel()
+	v := clitest.Start(t, longSilence)
+	v.StartBroker(2)
+	b := v.StartBroker(3, "log.dirs={DIR}/data,{DIR}/other", "replica.high.watermark.checkpoint.interval.ms=20")
+	failing := filepath.Join(filepath.Dir(b.Dir), "other")
+	b.Stop()
+	recordLoss(failing)
+	b.Resume()
+	v.Settle()
+	v.Expect("Created", admin.RunTopics, "--create", "--topic", "t", "--replica-assignment", "1:3,1:3")
+	b.Settle()
+	must.Succeed(t, os.Rename(failing, failing+"-unmounted"))
+	v.Await(failing, RunDoctor, "--watch", "1ms")
+
+	refuses := func(run func(*tool.Env) int, args, want string) {
+		t.Helper()
+		if status, out := v.Run(t.Context(), run, nil, strings.Fields(args)...); status == 0 || !strings.Contains(out, want) {
+			t.Fatalf("%s: status %d, want a refusal with %q:\n%s", args, status, want, out)
+		}
+	}
+	refuses(RunAcknowledgeLoss, "--all --yes", failing+" is offline")
+	refuses(RunDrain, "3 --yes", "All replicas have moved, but don't remove broker 3 yet")
+	refuses(unregister, "--id 3", "Broker 3 is still registered")
+
+	v.Expect("Yes, it is safe", RunSafe, "stop", "3")
+	b.Stop()
+	v.Settle()
+	v.Expect("No replicas are left on broker 3.", RunDrain, "3", "--yes")
+	v.Expect("Broker 3 is no longer registered.", unregister, "--id", "3")
+	v.Await("All replicas and controllers are in sync.", RunDoctor, "--watch", "1ms")
 }
 
 const notAsked = "could not be asked for lost records"
