@@ -36,6 +36,8 @@ type Judge struct {
 	skipped  bool                // damaged entries lie between run and upcoming
 	last, to int64               // the positions around the last batch
 
+	ignoresTrust bool // see DoubtedEpoch
+
 	Stale        bool // the index has turned out to be stale
 	Damaged      bool // it has a damaged entry
 	Contradicted bool // a batch has another offset or epoch than it says
@@ -217,7 +219,7 @@ func (j *Judge) Listed(b, before *IntactBatch) (fault string) {
 		return known && epoch == b.Epoch && epoch != listed
 	}
 	mayHaveFallen := b.Epoch > listed && j.epochs.EpochsMayFall()
-	doubted := mayHaveFallen && !j.inRun && !j.s.trustsEpochs.Load()
+	doubted := mayHaveFallen && !j.inRun && (j.ignoresTrust || !j.s.trustsEpochs.Load())
 	switch {
 	case b.Epoch < kafka.NoLeaderEpoch:
 		return fmt.Sprintf("the batch has leader epoch %d", b.Epoch)
@@ -257,6 +259,8 @@ func (s *Segment) DoubtedEpoch(pos int64, end kafka.Offset) (_ kafka.LeaderEpoch
 		return kafka.NoLeaderEpoch, false
 	}
 	defer j.Close() //nolint:errcheck // likewise
+
+	j.ignoresTrust = true // the batch stays unreadable from TrustEpochs until a scan has ended
 	for 0 <= pos && pos < w.Size {
 		b, fault := w.Batch(pos)
 		if fault != "" || j.Offset(&b, kafka.NoOffset) != "" || j.Epoch(&b, nil) == "" || !b.Doubted {

@@ -98,3 +98,24 @@ func TestDoubtAndLostTransactionIndexes(t *testing.T) {
 		})
 	}
 }
+
+// The range stays damaged while the scan that ends a doubt is running, and after it has failed.
+func TestFollowerFetchesWhileDoubtEnds(t *testing.T) {
+	inWorld(t, false, func(w *world, _ *node) {
+		w.writeEpochs(0, 4, 1)
+		w.raiseLeaderEpoch(2)
+		leader := w.nodes[1]
+		leader.restartWithoutHeaders()
+		leader.check()
+		w.must(leader.log().Health().TrustEpochs(leader.log().Damage()[0], w.now, func(int) error {
+			var out replica.Read
+			q := replica.ReadRequest{Offset: 2, MaxBytes: 1 << 20, LeaderEpoch: 2, LastFetchedEpoch: 4}
+			err := leader.replica().Read(w.now, replica.Reader{Follower: 1, FollowerEpoch: -1}, q, &out)
+			out.Records.Release()
+			if err != nil || out.Diverging {
+				t.Errorf("the follower gets %v, and must truncate: %v, to %d", err, out.Diverging, out.DivergingEnd)
+			}
+			return nil
+		}))
+	})
+}
