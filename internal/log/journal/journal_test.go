@@ -265,10 +265,14 @@ func TestAddAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzFrame reads a frame with any content and a right checksum.
+// FuzzFrame reads a frame with any content and a right checksum. Of the batches that it lists,
+// exactly the intact ones can be read.
 func FuzzFrame(f *testing.F) {
 	f.Add((&Entry{Partition: partition, Batches: recordtest.Batch(f, recordtest.Plain(), 0, "v")}).appendTo(nil))
 	f.Add((&Entry{Partition: partition}).appendTo(nil))
+	corrupt := recordtest.Batch(f, recordtest.Plain(), 0, "v")
+	corrupt[len(corrupt)-2] ^= 1
+	f.Add((&Entry{Partition: partition, Batches: corrupt}).appendTo(nil))
 	f.Fuzz(func(t *testing.T, entries []byte) {
 		fsys := memfs.New()
 		content := append(encodeFileHeader(1), sealFrame(append(make([]byte, frameHeaderSize), entries...), 1, 1, 1)...)
@@ -282,8 +286,9 @@ func FuzzFrame(f *testing.F) {
 		defer found.Close()
 		for _, p := range found.Partitions() {
 			for _, b := range found.Of(p).batches {
-				if _, err := b.AppendTo(nil); err != nil {
-					t.Error(err)
+				fault := record.Batch(content[b.at:][:b.size]).Check()
+				if _, err := b.AppendTo(nil); (err == nil) != (fault == nil) {
+					t.Errorf("the read gives %v, but the batch's own check gives %v", err, fault)
 				}
 			}
 		}
