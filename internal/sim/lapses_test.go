@@ -155,7 +155,7 @@ func (d *partitions) maySetBack(n *raftNode) bool {
 		return false
 	}
 	for id := range int32(d.cfg.Partitions) {
-		if p, _ := d.partition(id); d.hasKeepers() && !p.InISR(d.keeper(id).id) {
+		if p, exists := d.partition(id); d.hasKeepers() && (!exists || !p.InISR(d.keeper(id).id)) {
 			return false
 		}
 	}
