@@ -96,8 +96,8 @@ func TestUnregisterAcceptsLosses(t *testing.T) {
 	startWithLoss(t).Expect("no longer registered", unregister, "--id", "1", "--accept-loss")
 }
 
-// A broker can't acknowledge a loss in a failed log directory. The manual says to go on with the
-// removal, because no command refuses a stopped broker.
+// A broker can't acknowledge a loss in a failed log directory. The way out is to stop it, because no
+// command refuses a stopped broker.
 func TestRemovalWithLossInFailedDirectory(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t, longSilence)
@@ -122,6 +122,9 @@ func TestRemovalWithLossInFailedDirectory(t *testing.T) {
 	refuses(RunAcknowledgeLoss, "--all --yes", failing+" is offline")
 	refuses(RunDrain, "3 --yes", "All replicas have moved, but don't remove broker 3 yet")
 	refuses(unregister, "--id 3", "Broker 3 is still registered")
+	const wayOut = "stop the broker before you go on"
+	refuses(RunDrain, "3 --yes", wayOut)
+	refuses(unregister, "--id 3", wayOut)
 
 	v.Expect("Yes, it is safe", RunSafe, "stop", "3")
 	b.Stop()

@@ -141,17 +141,23 @@ func (x *Diagnosis) oldGap(d Damage, p safety.Partition) string {
 
 // retireAdvice says how to end a repair's wait for stopped brokers. It returns "" for other waits.
 func (x *Diagnosis) retireAdvice(d Damage, p safety.Partition) string {
-	var commands []string
+	if !d.Has(repair.BrokerStopped) {
+		return ""
+	}
+	var advice, commands []string
 	for _, id := range p.Replicas {
-		if b, _ := x.Cluster.Broker(id); !b.Live {
+		switch b, registered := x.Cluster.Broker(id); {
+		case !registered: // it still counts while deletions are held
+			advice = append(advice, fmt.Sprintf("Broker %d is not registered. Start it, or reassign the partition without it.", id))
+		case !b.Live:
 			commands = append(commands, fmt.Sprintf("`highwater cluster unregister --bootstrap-server … --id %d --accept-loss`", id))
 		}
 	}
-	if commands == nil || !d.Has(repair.BrokerStopped) {
-		return ""
+	if commands != nil {
+		advice = append(advice, "Start all brokers of the partition. If one of them will never return, unregister it. "+
+			"That gives up the records that only it has, in all partitions: "+strings.Join(commands, " or ")+". Then reassign its replicas.")
 	}
-	return "Start all brokers of the partition. If one of them will never return, unregister it. That gives up the records that only it has, in all partitions: " +
-		strings.Join(commands, " or ") + ". Then reassign its replicas."
+	return strings.Join(advice, " ")
 }
 
 // wayOut says how a replica that lacks records gets them back, or its partition a leader.

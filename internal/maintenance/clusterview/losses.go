@@ -31,6 +31,7 @@ const (
 	// RemovalAdvice goes with the lines of LossLinesOf.
 	RemovalAdvice = "A broker's report of lost records and its saved files go with it. Before you remove it for good, " +
 		"get the records back with `highwater recover-records` if you need them, and then run `highwater acknowledge-loss`. " +
+		"That fails for a log directory that is offline: save what you can of its files, and stop the broker before you go on. " +
 		"See highwater docs runbooks/records-lost."
 )
 
