@@ -82,9 +82,12 @@ func (m *Machine) whyBusy(d *dir) string {
 	return ""
 }
 
-// outdoneUnderLoad is the exception in rule 1.
+// outdoneUnderLoad is the exception in rule 1. A disk that has only a metadata log gets no leaders,
+// so it says nothing about a directory of partitions.
 func (m *Machine) outdoneUnderLoad(own Disk) bool {
-	better := func(o Disk) bool { return o.CanReplace(own) && reaches(o.Load, own.Load) }
+	better := func(o Disk) bool {
+		return (o.Logs || !own.Logs) && o.CanReplace(own) && reaches(o.Load, own.Load)
+	}
 	return slices.ContainsFunc(m.links, func(l *link) bool { return slices.ContainsFunc(l.disks.Dirs, better) })
 }
 

@@ -10,10 +10,10 @@ import (
 
 const mb = 1 << 20
 
-// beside lets broker 3 describe a disk for some rounds.
-func (w *world) beside(rounds int, other Disk) {
+// beside lets broker 3 describe its disks for some rounds.
+func (w *world) beside(rounds int, others ...Disk) {
 	for range rounds {
-		d := description{Disks: Disks{3, 103, []Disk{other}}, number: w.link(3).disks.number + 1}
+		d := description{Disks: Disks{3, 103, others}, number: w.link(3).disks.number + 1}
 		w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: string(d.appendTo(nil))})
 		w.run(round)
 	}
@@ -53,6 +53,15 @@ func TestBusyDiskKeepsItsLeaders(t *testing.T) {
 	if w.Busy("") {
 		t.Error("an idle directory is busy")
 	}
+}
+
+// Other programs load the disk of the other broker's metadata log, which would get no leader.
+func TestBusyDiskBesideFastMetadataDisk(t *testing.T) {
+	w := newWorld(t, 2)
+	w.drive.Logs, w.drive.call, w.drive.load = true, 350*time.Millisecond, 100*mb
+	w.beside(10, fastDisk(30*mb), Disk{Metadata: true, Probed: true, Load: 100 * mb})
+	w.expect(0, "disk_busy")
+	w.wantBypass(false)
 }
 
 func TestSlowerUnderTheSameLoad(t *testing.T) {
