@@ -73,14 +73,22 @@ func testOverload(t *testing.T, processors int, duration time.Duration) {
 	})
 }
 
-func TestSaturatedVolume(t *testing.T) {
+// A durable write shares the volume with the syncs of the segments that roll, which have as many
+// bytes as it takes in 3 s.
+func TestSaturatedVolume(t *testing.T) { testSaturatedVolume(t, 2*time.Second) }
+
+func TestSaturatedVolumeUnsynced(t *testing.T) {
+	testSaturatedVolume(t, 500*time.Millisecond, "highwater.unsynced.topics=.*")
+}
+
+func testSaturatedVolume(t *testing.T, slowest time.Duration, properties ...string) {
 	timed(t, func(b *Bed) {
-		got := SaturatedVolume(b, min(*loadTime, 2*time.Minute))
+		got := SaturatedVolume(b, min(*loadTime, 2*time.Minute), properties...)
 		t.Logf("%+v", got)
 		if got.Changes != (Changes{}) {
 			t.Errorf("readers alone caused changes: %+v", got.Changes)
 		}
-		if got.SlowestWrite > 500*time.Millisecond {
+		if got.SlowestWrite > slowest {
 			t.Errorf("a write took %v", got.SlowestWrite)
 		}
 		if got.Starved > 0 || got.MBPerSecond < SmallVolume.MBPerSecond/2 {

@@ -110,9 +110,10 @@ var SmallVolume = rig.Limits{Latency: 2 * time.Millisecond, IOPS: 300, MBPerSeco
 
 // SaturatedVolume gives three nodes a SmallVolume each. 16 readers fetch old records from
 // whichever node leads them, while another topic takes writes and rolls its segments.
-func SaturatedVolume(b *Bed, duration time.Duration) (result Saturated) {
+func SaturatedVolume(b *Bed, duration time.Duration, properties ...string) (result Saturated) {
 	const oldBatches = 40
-	nodes := b.cluster([]host{{volume: b.volume()}, {volume: b.volume()}, {volume: b.volume()}}, "min.insync.replicas=2")
+	hosts := []host{{volume: b.volume()}, {volume: b.volume()}, {volume: b.volume()}}
+	nodes := b.cluster(hosts, append([]string{"min.insync.replicas=2"}, properties...)...)
 	old := b.topic("old", times(16, spread[0])).follow()
 	live := b.topic("live", times(4, spread...), "segment.bytes=1048576").follow()
 	old.fill(oldBatches, plainBatch(100_000))
