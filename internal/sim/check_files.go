@@ -527,7 +527,8 @@ func (b *broker) checkFindings() {
 func (b *broker) keepsEarlierCopy(l *storage.Log, name string) bool {
 	tp, atPeer := l.Partition(), b.n.c.data.uncleanAtPeer
 	unclean := b.n.c.stateOf(tp.Topic, tp.Partition).LastUnclean != 0 || (atPeer != nil && atPeer(tp))
-	return unclean && l.Config().Compact && strings.HasSuffix(name, logfile.AsideSuffix)
+	everCompacted := l.Config().Compact || (tp.Topic == topicName && b.n.c.data.cfg.Files.Policy != "")
+	return unclean && everCompacted && strings.HasSuffix(name, logfile.AsideSuffix)
 }
 
 // findingsLog is the logger of a broker's start, check and repair. Each warning or error that names
