@@ -96,8 +96,8 @@ func TestUnregisterAcceptsLosses(t *testing.T) {
 	startWithLoss(t).Expect("no longer registered", unregister, "--id", "1", "--accept-loss")
 }
 
-// A broker can't acknowledge a loss in a failed log directory. The way out is to stop it, because no
-// command refuses a stopped broker.
+// A broker can't acknowledge a loss in a failed log directory. The way out is to stop it, because
+// no command refuses a stopped broker.
 func TestRemovalWithLossInFailedDirectory(t *testing.T) {
 	t.Parallel()
 	v := clitest.Start(t, longSilence)
