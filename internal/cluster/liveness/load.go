@@ -33,7 +33,7 @@ const (
 // reaches reports whether a load is about as high as another one, or higher.
 func reaches(load, other int64) bool { return 3*load >= 2*other }
 
-// bypass is a time in which a broker has let others take over from a slow directory.
+// bypass is a time in which a broker has let others take over the partitions of a slow directory.
 type bypass struct {
 	broker kafka.BrokerID
 	load   int64     // when it began
@@ -57,11 +57,12 @@ func (m *Machine) trackBypasses(now time.Time) {
 
 func (m *Machine) trackBypass(now time.Time, broker kafka.BrokerID, disks Disks) {
 	lasting := slices.IndexFunc(m.bypasses, func(b bypass) bool { return b.broker == broker && b.ended.IsZero() })
-	bypassed := slices.IndexFunc(disks.Dirs, func(d Disk) bool { return d.Slow && d.HasBetterPeer })
+	bypassed := slices.IndexFunc(disks.Dirs, func(d Disk) bool { return d.Logs && d.Slow && d.HasBetterPeer })
+	impaired := slices.ContainsFunc(disks.Dirs, func(d Disk) bool { return d.Logs && d.Impaired })
 	switch {
 	case lasting < 0 && bypassed >= 0:
 		m.bypasses = append(m.bypasses, bypass{broker: broker, load: disks.Dirs[bypassed].Load})
-	case lasting >= 0 && !disks.impaired():
+	case lasting >= 0 && !impaired:
 		m.bypasses[lasting].ended = now
 	}
 }

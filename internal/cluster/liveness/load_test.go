@@ -10,6 +10,13 @@ import (
 
 const mb = 1 << 20
 
+// withPartitions returns a broker whose disk has partitions.
+func withPartitions(t *testing.T) *world {
+	w := newWorld(t, 2)
+	w.drive.Logs = true
+	return w
+}
+
 // beside lets broker 3 describe its disks for some rounds.
 func (w *world) beside(rounds int, others ...Disk) {
 	for range rounds {
@@ -36,7 +43,7 @@ func (w *world) wantBypass(want bool) {
 }
 
 func TestBusyDiskKeepsItsLeaders(t *testing.T) {
-	w := newWorld(t, 2)
+	w := withPartitions(t)
 	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
 	w.beside(60, fastDisk(30*mb))
 	w.expect(0, "disk_busy")
@@ -57,15 +64,15 @@ func TestBusyDiskKeepsItsLeaders(t *testing.T) {
 
 // Other programs load the disk of the other broker's metadata log, which would get no leader.
 func TestBusyDiskBesideFastMetadataDisk(t *testing.T) {
-	w := newWorld(t, 2)
-	w.drive.Logs, w.drive.call, w.drive.load = true, 350*time.Millisecond, 100*mb
+	w := withPartitions(t)
+	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
 	w.beside(10, fastDisk(30*mb), Disk{Metadata: true, Probed: true, Load: 100 * mb})
 	w.expect(0, "disk_busy")
 	w.wantBypass(false)
 }
 
 func TestSlowerUnderTheSameLoad(t *testing.T) {
-	w := newWorld(t, 2)
+	w := withPartitions(t)
 	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
 	w.beside(2, fastDisk(90*mb))
 	w.expect(0, "disk_slow")
@@ -76,7 +83,7 @@ func TestSlowerUnderTheSameLoad(t *testing.T) {
 func TestLoadedDiskStalls(t *testing.T) {
 	f := func(callBefore time.Duration, loadAfter int64, rounds int) {
 		t.Helper()
-		w := newWorld(t, 2)
+		w := withPartitions(t)
 		w.drive.call, w.drive.load = callBefore, 100*mb
 		w.beside(10, fastDisk(0))
 		w.drive.call, w.drive.load = time.Hour, loadAfter
@@ -91,7 +98,7 @@ func TestLoadedDiskStalls(t *testing.T) {
 func TestLoadThatHasMovedStays(t *testing.T) {
 	f := func(load int64, want bool) {
 		t.Helper()
-		w := newWorld(t, 2)
+		w := withPartitions(t)
 		w.otherIsBypassed(100 * mb)
 		w.drive.call, w.drive.load = 350*time.Millisecond, load
 		w.beside(5, fastDisk(100*mb))
@@ -99,6 +106,27 @@ func TestLoadThatHasMovedStays(t *testing.T) {
 	}
 	f(100*mb, false)
 	f(10*mb, true)
+}
+
+// A slow disk with only a metadata log loses no leaders, and holds none back.
+func TestOnlyPartitionsAreBypassed(t *testing.T) {
+	slowMetadata := Disk{Metadata: true, Slow: true, Impaired: true, HasBetterPeer: true, Load: 100 * mb}
+	slowLogs := slowMetadata
+	slowLogs.Logs, slowLogs.Metadata = true, false
+
+	w := withPartitions(t)
+	w.beside(2, fastDisk(0), slowMetadata)
+	w.run(stale + round)
+	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
+	w.beside(5, fastDisk(100*mb))
+	w.wantBypass(true)
+
+	w = withPartitions(t)
+	w.beside(2, slowLogs, slowMetadata)
+	w.beside(2, fastDisk(0), slowMetadata)
+	w.drive.call, w.drive.load = 350*time.Millisecond, 100*mb
+	w.beside(5, fastDisk(100*mb), slowMetadata)
+	w.wantBypass(false)
 }
 
 // The load is unknown.
@@ -110,7 +138,7 @@ func TestBypassesEnd(t *testing.T) {
 		w.wantBypass(want)
 	}
 	circle := func() *world {
-		w := newWorld(t, 2)
+		w := withPartitions(t)
 		for range maxBypasses + 1 { // one bad disk is no circle
 			slow(w, true)
 			w.drive.call = 0
@@ -140,7 +168,7 @@ func TestLoadOnTheWire(t *testing.T) {
 
 func TestReadsExcuseNoHangingWrites(t *testing.T) {
 	noticedAfter := func(load int64) time.Duration {
-		w := newWorld(t, 2)
+		w := withPartitions(t)
 		w.drive.call, w.drive.load = time.Millisecond, load
 		w.run(5 * round)
 		w.drive.call, w.drive.frozen = time.Hour, true
