@@ -441,6 +441,7 @@ func (b *broker) after() {
 	if b.replicas != nil {
 		b.n.c.data.look(b)
 		b.checkConfirmations()
+		b.noteEarlierCopies()
 	}
 }
 

@@ -42,6 +42,7 @@ type compactedCheck struct {
 	ends             map[replicaPlace]kafka.Offset // the last known log end of each replica
 	inSync           map[*replica.Replica]bool     // at its last step
 	attempts         map[replicaPlace]attempts
+	hadEarlierCopy   map[replicaPlace]bool
 }
 
 type replicaPlace struct {
@@ -62,6 +63,7 @@ func newCompactedCheck() compactedCheck {
 		coordinatorRecords: map[kafka.TopicPartition][]ledgerRecord{},
 		expired:            map[kafka.TopicPartition]kafka.Offset{}, dropped: map[kafka.TopicPartition]kafka.Offset{},
 		ends: map[replicaPlace]kafka.Offset{}, inSync: map[*replica.Replica]bool{}, attempts: map[replicaPlace]attempts{},
+		hadEarlierCopy: map[replicaPlace]bool{},
 	}
 }
 

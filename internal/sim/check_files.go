@@ -522,13 +522,23 @@ func (b *broker) checkFindings() {
 	}
 }
 
+// noteEarlierCopies remembers the replicas that have begun again. Their topic may no longer be
+// compacted when their files are checked.
+func (b *broker) noteEarlierCopies() {
+	for _, r := range b.all() {
+		if r.Log().EarlierCopyEnd() != 0 {
+			b.n.c.data.hadEarlierCopy[replicaPlace{b.n.id, r.Partition()}] = true
+		}
+	}
+}
+
 // keepsEarlierCopy reports whether a file is a replica's earlier copy, which it keeps for good
 // after an unclean election in its own cluster, or on a standby's source.
 func (b *broker) keepsEarlierCopy(l *storage.Log, name string) bool {
 	tp, atPeer := l.Partition(), b.n.c.data.uncleanAtPeer
 	unclean := b.n.c.stateOf(tp.Topic, tp.Partition).LastUnclean != 0 || (atPeer != nil && atPeer(tp))
-	everCompacted := l.Config().Compact || (tp.Topic == topicName && b.n.c.data.cfg.Files.Policy != "")
-	return unclean && everCompacted && strings.HasSuffix(name, logfile.AsideSuffix)
+	mayHaveOne := l.Config().Compact || b.n.c.data.hadEarlierCopy[replicaPlace{b.n.id, tp}]
+	return unclean && mayHaveOne && strings.HasSuffix(name, logfile.AsideSuffix)
 }
 
 // findingsLog is the logger of a broker's start, check and repair. Each warning or error that names
