@@ -59,7 +59,7 @@ func TestDoubtWaitsForStoppedBroker(t *testing.T) {
 	f("unregister while deletions are held", func(v, _ *clitest.Node) {
 		v.Expect("Completed", admin.RunConfigs, "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "highwater.recovery.hold.deletions=true")
 		giveUp(v)
-		if out := v.Await("Broker 3 is not registered. Start it, or reassign", RunDoctor, "--watch", "1ms"); strings.Contains(out, "--accept-loss") {
+		if out := v.Await("reassign the partition without it", RunDoctor, "--watch", "1ms"); strings.Contains(out, "--accept-loss") {
 			v.T.Errorf("doctor advises to unregister the broker again:\n%s", out)
 		}
 		plan := tooltest.WriteIn(v.T, v.T.TempDir(), "plan.json", `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}`)

@@ -122,7 +122,7 @@ func TestRemovalWithLossInFailedDirectory(t *testing.T) {
 	refuses(RunAcknowledgeLoss, "--all --yes", failing+" is offline")
 	refuses(RunDrain, "3 --yes", "All replicas have moved, but don't remove broker 3 yet")
 	refuses(unregister, "--id 3", "Broker 3 is still registered")
-	const wayOut = "stop the broker before you go on"
+	const wayOut = "They hold up no command once the broker is stopped"
 	refuses(RunDrain, "3 --yes", wayOut)
 	refuses(unregister, "--id 3", wayOut)
 

@@ -146,9 +146,10 @@ func (x *Diagnosis) retireAdvice(d Damage, p safety.Partition) string {
 	}
 	var advice, commands []string
 	for _, id := range p.Replicas {
-		switch b, registered := x.Cluster.Broker(id); {
-		case !registered: // it still counts while deletions are held
-			advice = append(advice, fmt.Sprintf("Broker %d is not registered. Start it, or reassign the partition without it.", id))
+		switch b, listed := x.Cluster.Broker(id); {
+		case !listed: // an unregistered broker still counts while deletions are held
+			advice = append(advice, fmt.Sprintf("The cluster doesn't list broker %d. Start it. If it will never return, "+
+				"reassign the partition without it. That gives up the records that only it has.", id))
 		case !b.Live:
 			commands = append(commands, fmt.Sprintf("`highwater cluster unregister --bootstrap-server … --id %d --accept-loss`", id))
 		}

@@ -31,7 +31,8 @@ const (
 	// RemovalAdvice goes with the lines of LossLinesOf.
 	RemovalAdvice = "A broker's report of lost records and its saved files go with it. Before you remove it for good, " +
 		"get the records back with `highwater recover-records` if you need them, and then run `highwater acknowledge-loss`. " +
-		"That fails for a log directory that is offline: save what you can of its files, and stop the broker before you go on. " +
+		"Losses in an offline log directory can't be acknowledged, so save what you can of its files. " +
+		"They hold up no command once the broker is stopped, but first drain it, and ask `highwater safe stop`. " +
 		"See highwater docs runbooks/records-lost."
 )
 
