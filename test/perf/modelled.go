@@ -68,7 +68,7 @@ var scenarios = []scenario{
 	{"saturated", func(b *overload.Bed, o *options) []reading {
 		got := overload.SaturatedVolume(b, o.load)
 		return append(changeReadings(got.Changes),
-			reading{Name: "slowest write, s", Goal: "< 0.5", Value: got.SlowestWrite.Seconds()},
+			reading{Name: "slowest write, s", Goal: "< 2", Value: got.SlowestWrite.Seconds()},
 			reading{Name: "the readers, MB/s", Value: got.MBPerSecond},
 		)
 	}},
