@@ -11,33 +11,50 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/disk"
 	"github.com/highwater/highwater/internal/record"
 )
 
 // TestNoIntactCopyOfBatch raises the epoch of a batch on the leader, damages that batch on a
 // follower, and lets the third replica compact it away. No two copies can be compared. All replicas
 // must still heal without an operator, with the newest value of each key.
-func TestNoIntactCopyOfBatch(t *testing.T) { sweep(t, 20, runNoIntactCopy, "ranges repaired") }
-
-func runNoIntactCopy(w *World) (*RaftCluster, error) {
-	r, data := w.Rand("no intact copy"), calmData(600)
-	data.KeepLeaders, data.Operations.RotEvery = true, time.Hour
-	d := newDisaster(NewDataCluster(w, calmQuorum(1, 3, 1+r.IntN(5)), data), r)
-	return d.RaftCluster, d.play(d.loseEveryCopy)
+func TestNoIntactCopyOfBatch(t *testing.T) {
+	sweep(t, 20, withScrub((*disaster).loseEveryCopy), "ranges repaired")
 }
 
-func (d *disaster) loseEveryCopy() {
-	const obsolete = 20 // the records below this offset are written again
+// TestBatchMovedInGap moves a batch of a compacted log to a free offset. Only the header index
+// shows that. No reader may get the batch there, and the replica must heal.
+func TestBatchMovedInGap(t *testing.T) {
+	sweep(t, 20, withScrub((*disaster).moveInGap), "ranges repaired")
+}
+
+// withScrub plays a script on three calm brokers that scrub and repair their logs.
+func withScrub(script func(*disaster)) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		r, data := w.Rand("scrubbed"), calmData(600)
+		data.KeepLeaders, data.Operations.RotEvery = true, time.Hour
+		d := newDisaster(NewDataCluster(w, calmQuorum(1, 3, 1+r.IntN(5)), data), r)
+		return d.RaftCluster, d.play(func() { script(d) })
+	}
+}
+
+// fillCompacted starts the cluster, and commits 60 records to a compacted topic.
+func (d *disaster) fillCompacted(keyAt func(offset int) int) {
 	d.boot()
 	topic := newTopic(stricken.Topic, 2, []int32{2, 3, 4})
 	topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: policyKey, Value: new("compact")})
 	d.create(topic)
-	for i := range 60 {
-		d.writeKey(i % obsolete)
+	for offset := range 60 {
+		d.writeKey(keyAt(offset))
 	}
 	d.until("the high watermarks", func() bool {
 		return !slices.ContainsFunc(d.state().Replicas, func(id kafka.BrokerID) bool { return d.replica(id).HighWatermark() < 60 })
 	})
+}
+
+func (d *disaster) loseEveryCopy() {
+	const obsolete = 20 // the records below this offset are written again
+	d.fillCompacted(func(offset int) int { return offset % obsolete })
 	leader, follower, third := d.node(2), d.node(3), d.node(4)
 	if d.oneIn(2) {
 		follower, third = third, follower
@@ -57,6 +74,34 @@ func (d *disaster) loseEveryCopy() {
 		d.must(maps.Equal(committedValues(d.replica(id), 60), want), "R3", "node %d has other values after the repair", id)
 	}
 	d.writeKey(0)
+	d.Stats["ranges repaired"] += int(d.data.stats.Repaired.Load())
+}
+
+func (d *disaster) moveInGap() {
+	// The odd offsets share a key, so the cleaner leaves a gap after each even one.
+	d.fillCompacted(func(offset int) int {
+		if offset%2 == 1 {
+			return 1
+		}
+		return offset
+	})
+	n := d.node(kafka.BrokerID(2 + d.rand.IntN(3)))
+	must(d.data.compact(d.replica(n.id)))
+	want, i := committedValues(d.replica(n.id), 60), d.rand.IntN(20)
+	victim := d.logOf(n.id)[i]
+	require(d.logOf(n.id)[i+1].BaseOffset() == victim.NextOffset()+1, "X1: no gap follows the batch")
+
+	const lowestOffsetBit = 8 * 7
+	d.flip(n, victim, lowestOffsetBit)
+	l := d.replica(n.id).Log()
+	if read, err := l.ReadFor(disk.Urgent, victim.NextOffset(), len(victim), true, l.EndOffset()); err == nil {
+		data, _ := bytesOf(&read)
+		read.Release()
+		moved := len(data) >= epochEnd && record.Batch(data).BaseOffset() == victim.NextOffset()
+		d.must(!moved, "R9", "node %d serves the batch of offset %d at the next one", n.id, victim.BaseOffset())
+	}
+	d.await("the repair", d.unrepaired)
+	d.must(maps.Equal(committedValues(d.replica(n.id), 60), want), "R3", "node %d has other values after the repair", n.id)
 	d.Stats["ranges repaired"] += int(d.data.stats.Repaired.Load())
 }
 

@@ -72,7 +72,7 @@ var rotMutants = []mutantOf[simulation]{
 	}, rotted},
 	{"ReadIgnoresHeaderIndex", "a read compares offsets and epochs with the header index", []mutant.Edit{
 		{"log/segment/check.go", `judge, err := s.NewJudge(from, w)`, `judge := s.JudgeWithoutIndex(w)`},
-	}, rotted},
+	}, withScrub((*disaster).moveInGap)},
 	{"CheckOnlyOnce", "the scrub repeats", []mutant.Edit{
 		{"partition/scrub/checker.go", `age >= 0 && age < c.o.Interval {`, `!p.Began.IsZero() { return time.Hour } else if false {`},
 	}, rotted},
