@@ -38,17 +38,20 @@ func withScrub(script func(*disaster)) simulation {
 	}
 }
 
-// fillCompacted starts the cluster, and commits 60 records to a compacted topic.
+// compactedEnd is the number of records that fillCompacted commits.
+const compactedEnd = 60
+
+// fillCompacted starts the cluster, and commits records to a compacted topic.
 func (d *disaster) fillCompacted(keyAt func(offset int) int) {
 	d.boot()
 	topic := newTopic(stricken.Topic, 2, []int32{2, 3, 4})
 	topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: policyKey, Value: new("compact")})
 	d.create(topic)
-	for offset := range 60 {
+	for offset := range compactedEnd {
 		d.writeKey(keyAt(offset))
 	}
 	d.until("the high watermarks", func() bool {
-		return !slices.ContainsFunc(d.state().Replicas, func(id kafka.BrokerID) bool { return d.replica(id).HighWatermark() < 60 })
+		return !slices.ContainsFunc(d.state().Replicas, func(id kafka.BrokerID) bool { return d.replica(id).HighWatermark() < compactedEnd })
 	})
 }
 
@@ -60,7 +63,7 @@ func (d *disaster) loseEveryCopy() {
 		follower, third = third, follower
 	}
 	must(d.data.compact(d.replica(third.id)))
-	want, victim := committedValues(d.replica(leader.id), 60), d.logOf(leader.id)[d.rand.IntN(obsolete)]
+	want, victim := committedValues(d.replica(leader.id), compactedEnd), d.logOf(leader.id)[d.rand.IntN(obsolete)]
 	require(d.logOf(third.id)[0].BaseOffset() >= obsolete, "X1: the third replica still has the batch")
 
 	body, _ := victim.Checksummed()
@@ -71,7 +74,7 @@ func (d *disaster) loseEveryCopy() {
 	}
 	d.await("the repairs", d.unrepaired)
 	for _, id := range d.state().Replicas {
-		d.must(maps.Equal(committedValues(d.replica(id), 60), want), "R3", "node %d has other values after the repair", id)
+		d.must(maps.Equal(committedValues(d.replica(id), compactedEnd), want), "R3", "node %d has other values after the repair", id)
 	}
 	d.writeKey(0)
 	d.Stats["ranges repaired"] += int(d.data.stats.Repaired.Load())
@@ -87,7 +90,7 @@ func (d *disaster) moveInGap() {
 	})
 	n := d.node(kafka.BrokerID(2 + d.rand.IntN(3)))
 	must(d.data.compact(d.replica(n.id)))
-	want, i := committedValues(d.replica(n.id), 60), d.rand.IntN(20)
+	want, i := committedValues(d.replica(n.id), compactedEnd), d.rand.IntN(20)
 	victim := d.logOf(n.id)[i]
 	require(d.logOf(n.id)[i+1].BaseOffset() == victim.NextOffset()+1, "X1: no gap follows the batch")
 
@@ -101,7 +104,7 @@ func (d *disaster) moveInGap() {
 		d.must(!moved, "R9", "node %d serves the batch of offset %d at the next one", n.id, victim.BaseOffset())
 	}
 	d.await("the repair", d.unrepaired)
-	d.must(maps.Equal(committedValues(d.replica(n.id), 60), want), "R3", "node %d has other values after the repair", n.id)
+	d.must(maps.Equal(committedValues(d.replica(n.id), compactedEnd), want), "R3", "node %d has other values after the repair", n.id)
 	d.Stats["ranges repaired"] += int(d.data.stats.Repaired.Load())
 }
 
