@@ -50,6 +50,9 @@ func (n node) metadataLog() string { return n.Home() + "/metadata/__cluster_meta
 // noScrub is for logs with invalid holes, and for counts of one request's reads.
 const noScrub = "highwater.scrub.interval.ms=0"
 
+// allUnsynced lets no write wait for an fsync.
+const allUnsynced = "highwater.unsynced.topics=.*"
+
 // cluster starts a broker on each host, with IDs from 1. The first three are also controllers, or
 // only the first in a smaller cluster.
 func (b *Bed) cluster(hosts []host, properties ...string) (nodes []node) {

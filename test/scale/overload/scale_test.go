@@ -78,7 +78,7 @@ func testOverload(t *testing.T, processors int, duration time.Duration) {
 func TestSaturatedVolume(t *testing.T) { testSaturatedVolume(t, 2*time.Second) }
 
 func TestSaturatedVolumeUnsynced(t *testing.T) {
-	testSaturatedVolume(t, 500*time.Millisecond, "highwater.unsynced.topics=.*")
+	testSaturatedVolume(t, 500*time.Millisecond, allUnsynced)
 }
 
 func testSaturatedVolume(t *testing.T, slowest time.Duration, properties ...string) {

@@ -151,10 +151,11 @@ func SaturatedVolume(b *Bed, duration time.Duration, properties ...string) (resu
 const SeekLatency = 100 * time.Millisecond
 
 // Seek returns the slowest write to a partition, alone and while a consumer seeks in its active
-// segment with a cold index. Each is the median of five alternating rounds.
+// segment with a cold index. Each is the median of five alternating rounds. The topic is unsynced,
+// because the wait for an fsync on this volume would hide a wait for the consumer.
 func Seek(b *Bed) (alone, seeking time.Duration) {
 	const rounds = 5
-	n := b.cluster([]host{{volume: b.volume()}}, noScrub)[0]
+	n := b.cluster([]host{{volume: b.volume()}}, noScrub, allUnsynced)[0]
 	t := b.topic("long", times(1, onFirst))
 	b.implant(n, t, sparseLog{segments: 1, batches: 30_000, valueSize: 16_000, begin: time.Now().Add(-time.Hour)})
 	l := b.write(writing{topic: t, writers: 1, acks: acksLeader, batch: plainBatch(100), interval: 10 * time.Millisecond})
