@@ -60,6 +60,16 @@ func (r Records) Split(offset kafka.Offset) (below, above []Batch) {
 	return r.batches[:n], r.batches[n:]
 }
 
+// Has reports whether the batch at an offset has a digest, and can be read.
+func (r Records) Has(offset kafka.Offset, digest uint64) bool {
+	_, later := r.Split(offset)
+	if len(later) == 0 {
+		return false
+	}
+	b, err := later[0].AppendTo(nil)
+	return err == nil && record.Batch(b).Digest() == digest
+}
+
 // After returns the batches that continue a log without a gap. The log ends at end, with a record
 // of the leader epoch last, or -1 if that is unknown.
 func (r Records) After(end kafka.Offset, last kafka.LeaderEpoch) []Batch {

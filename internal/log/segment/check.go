@@ -68,15 +68,24 @@ func (s *Segment) CheckBytes(f vfs.File, by disk.Reader, from, to int64) error {
 	return err
 }
 
-// CheckBefore checks the batch that ends at a position, unless it is known to be damaged. A reader
-// that meets a gap calls it, because a damaged header can make that batch seem to end earlier.
-func (s *Segment) CheckBefore(f vfs.File, by disk.Reader, pos int64) error {
-	if pos == 0 || s.Damages().at(pos-1) != nil {
+// CheckBefore confirms that a search for an offset has passed over nothing up to a position. A
+// reader that meets a gap calls it. A damaged header can make the batch before the gap seem to end
+// earlier, and a damaged length can lead past several batches to the beginning of another.
+func (s *Segment) CheckBefore(f vfs.File, by disk.Reader, offset kafka.Offset, pos int64) error {
+	if pos == 0 {
 		return nil
 	}
 	b, err := s.batchAround(f, pos-1)
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	intactTo := b.First
+	if s.Damages().at(b.Pos) == nil {
+		intactTo = b.Next
 		_, err = s.checkBatches(f, s.load(f, by, b.Pos, pos), b.Pos, pos, b.Pos)
+	}
+	if err == nil && intactTo > max(offset, s.Base) {
+		err = logfile.CorruptAt(f.Name(), b.Pos, "the length of an earlier batch leads past offset %d", intactTo-1)
 	}
 	return err
 }

@@ -32,12 +32,12 @@ func (s *Segment) CheckTruncation(f vfs.File, offset kafka.Offset) error {
 		return err
 	}
 	if !ok {
-		return s.CheckBefore(f, disk.Urgent, size)
+		return s.CheckBefore(f, disk.Urgent, offset, size)
 	}
 	if _, err := s.checkBatches(f, s.load(f, disk.Urgent, place.Pos, place.Pos+1), place.Pos, place.Pos+1, place.Pos); err != nil {
 		return err
 	}
-	return s.CheckBefore(f, disk.Urgent, place.Pos)
+	return s.CheckBefore(f, disk.Urgent, offset, place.Pos)
 }
 
 func (s *Segment) locateInFile(f vfs.File, offset kafka.Offset, limit int64) (header BatchPlace, ok bool, err error) {

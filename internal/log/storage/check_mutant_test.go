@@ -21,7 +21,7 @@ var rareDamages = []struct {
 	check      func(*testing.T) error
 }{
 	{"GapUnchecked", "a read that meets a gap checks the batch before it",
-		mutant.Edit{"log/storage/read.go", `seg.CheckBefore(f, how.by, after)`, `seg.CheckBefore(f, how.by, 0*after)`}, shortenedBeforeGap},
+		mutant.Edit{"log/storage/read.go", `seg.CheckBefore(f, how.by, offset, after)`, `seg.CheckBefore(f, how.by, offset, 0*after)`}, shortenedBeforeGap},
 	{"NeighborTakesOffsets", "a corrupt batch keeps its offsets when another one moves onto them",
 		mutant.Edit{"log/storage/scan.go", `return v.border.GapsAreUsual(v.s.Base, v.compacted) && (!v.sealed ||`, `return false && (!v.sealed ||`}, movedOntoCorrupt},
 	{"JumpOverRecoveryPoint", "a base offset that flips beyond the recovery point, before zeros, is no unsynced tail",

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -191,6 +192,71 @@ func TestOffsetFlipsBesideDamage(t *testing.T) {
 				if isGone := l.EndOffset() <= m.BaseOffset(); !isGone && !slices.ContainsFunc(l.Damage(), hasMoved) {
 					t.Errorf("%s: the moved batch counts as intact; damage %+v", what, l.Damage())
 				}
+			}
+		}
+	}
+}
+
+// TestOffsetFlipsAfterSyncedDamage damages a synced batch of a killed log, and moves a later one.
+// The log's end is unknown, so that can't confirm the last batch.
+func TestOffsetFlipsAfterSyncedDamage(t *testing.T) {
+	for synced := 5; synced < len(plainOffsets); synced++ {
+		for moved := synced; moved < len(plainOffsets); moved++ {
+			for bit := range 12 {
+				s, l := newSample(t, plainOffsets[:synced]...)
+				for i := synced; i < len(plainOffsets); i++ {
+					copyAt(t, l, plainOffsets[i], kafka.LeaderEpoch(4+i/3), 2)
+				}
+				s.note(t, l)
+				s.fsys = s.fsys.Restart()
+				s.flip(t, synced-1, len(s.batches[synced-1].Batch)-1, 0)
+				s.flip(t, moved, 7-bit/8, bit%8)
+				l = s.start(t)
+				l.Health().CheckSuspectsNow()
+				s.wantOnlyWritten(t, fmt.Sprintf("%d synced batches, and bit %d of the offset of batch %d", synced, bit, moved), l)
+			}
+		}
+	}
+}
+
+// wantOnlyWritten reads at each offset. A read may fail, but must not return another batch.
+func (s *sample) wantOnlyWritten(t *testing.T, what string, l *Log) {
+	t.Helper()
+	for offset := range l.EndOffset() {
+		slice, err := l.Read(offset, 1, true, l.EndOffset())
+		got := make(record.Batch, slice.Len())
+		if err == nil && len(got) > 0 {
+			err = segment.ReadFull(&slice, got, 0)
+		}
+		slice.Release()
+		isWritten := slices.ContainsFunc(s.batches, func(b sampleBatch) bool { return bytes.Equal(b.Batch, got) })
+		if err == nil && len(got) > 0 && !isWritten {
+			t.Errorf("%s: a consumer gets a batch at offset %d that wasn't written there", what, got.BaseOffset())
+			return
+		}
+	}
+}
+
+// TestLengthSpansBatches makes a batch seem to end where a later one does. A search that follows
+// the lengths then passes over batches, and compaction would explain the gap.
+func TestLengthSpansBatches(t *testing.T) {
+	const length = 8 // its position in a batch
+	for damaged := range 3 {
+		for last := damaged + 1; last < 4; last++ {
+			s, l := newSample(t, compactedOffsets...)
+			must(t, l.dir.Close(1))
+			d, end := s.batches[damaged], s.batches[last].pos+len(s.batches[last].Batch)
+			edit(t, s.fsys, d.file, func(b []byte) []byte {
+				binary.BigEndian.PutUint32(b[d.pos+length:], uint32(end-d.pos-length-4))
+				return b
+			})
+			what := fmt.Sprintf("batch %d ends with batch %d", damaged, last)
+			for offset := range s.end {
+				l = s.start(t)
+				if _, err := s.consume(t, what, l, offset); logfile.UnlessCorrupt(err) != nil {
+					t.Fatal(err)
+				}
+				must(t, l.dir.Close(1))
 			}
 		}
 	}

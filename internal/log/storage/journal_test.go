@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/journal"
 	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -111,6 +112,25 @@ func TestReplayIsSilent(t *testing.T) {
 			t.Fatalf("notes %v, files %v", found.Notes, namesWith(t, crashed, ""))
 		}
 		numbered(t, l, 1) // its sequence number follows
+	}
+}
+
+// The journal confirms the offset of the only batch that follows a tear, unless that has flipped.
+func TestJournalConfirmsBatchAfterTear(t *testing.T) {
+	for _, flips := range []bool{false, true} {
+		fsys, d, l := journaledLog(t)
+		must(t, d.Checkpoints().WriteRecoveryPoints())
+		last := int(l.Size()) / 10 * 9
+		fsys = fsys.Restart()
+		zeroBytes(t, fsys, 0, last)
+		if flips {
+			must(t, fsys.FlipBit(firstSegment, int64(8*(last+7)))) // from 9 to 8
+		}
+		_, l, _ = openJournaled(t, fsys)
+		stays := slices.ContainsFunc(l.Damage(), func(d segment.Damage) bool { return d.To == int64(last) })
+		if stays == flips {
+			t.Errorf("with a flip: %v; the log ends at %d, with the damage %+v", flips, l.EndOffset(), l.Damage())
+		}
 	}
 }
 

@@ -327,7 +327,7 @@ func (l *Log) readSegment(how readMode, v *view, seg *segment.Segment, f vfs.Fil
 		if ok {
 			after = first.Pos
 		}
-		err = cmp.Or(l.checkGapAt(seg, gap), seg.CheckBefore(f, how.by, after))
+		err = cmp.Or(l.checkGapAt(seg, gap), seg.CheckBefore(f, how.by, offset, after))
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err

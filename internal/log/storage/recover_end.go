@@ -162,8 +162,8 @@ func beginIntact(segments []*segment.Segment) bool {
 	return fault == "" || w.Err != nil
 }
 
-// neverCleaned reports whether the segment s, which ends before next, was never changed by a
-// cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
+// neverCleaned reports whether no cleaner has reached the gap between the segment s and next.
+// Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
 // interrupted before that, the old segments still exist as .deleted.
 //
 // A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
@@ -176,7 +176,7 @@ func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 	if cleaned < 0 && !l.config.Load().Compact {
 		return true
 	}
-	return s.Base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
+	return s.Next() >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
 }
 
 // endWith ends the log after the intact batches of segment i. Later segments are set aside,

@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/border"
 	"github.com/highwater/highwater/internal/log/disk"
+	"github.com/highwater/highwater/internal/log/journal"
 	"github.com/highwater/highwater/internal/log/logfile"
 	"github.com/highwater/highwater/internal/log/segment"
 	"github.com/highwater/highwater/internal/record"
@@ -44,6 +45,8 @@ type scanner struct {
 	crashed bool
 	// sizeUnknown is set at a start if the list doesn't have the segment yet.
 	sizeUnknown bool
+	// journaled is empty, except at a start after a crash.
+	journaled journal.Records
 
 	size      int64
 	listed    logfile.ListedSegment
@@ -101,7 +104,7 @@ func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.recovery.Store(l.recoveryPoint)
 	l.scanned = s
 	v := l.Health().newScanner(s)
-	v.crashed = l.mayHaveTear(s)
+	v.crashed, v.journaled = l.mayHaveTear(s), l.replay.records
 	v.sizeUnknown = !v.sealed || (l.hasList && v.end > l.list.synced)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
@@ -294,8 +297,8 @@ func (v *scanner) run(onDisk int64) {
 			v.found[len(v.found)-1].EndInDoubt = true
 		}
 	}
-	if v.lastHasJumped() {
-		v.dropLast("the damaged bytes before the batch can't have had so many records")
+	if v.lastIsAdrift() {
+		v.dropLast("the batch follows damaged bytes, and nothing confirms its offset")
 	}
 	v.confirmLast()
 	if n := len(v.found); n > 0 && v.last == nil {
@@ -303,18 +306,18 @@ func (v *scanner) run(onDisk int64) {
 	}
 }
 
-// maxRecordsPerByte is more than any codec packs into a byte, because each record has another
-// offset.
-const maxRecordsPerByte = 16
-
-// lastHasJumped reports whether the last batch lies further beyond the recovery point than the
-// damage right before it can explain. Nothing else can confirm its offset.
-func (v *scanner) lastHasJumped() bool {
+// lastIsAdrift reports whether nothing confirms the offset of a crashed log's last batch, because
+// damage lies right before it, and no batch follows. The journal confirms each batch that has
+// counted in a durable log.
+func (v *scanner) lastIsAdrift() bool {
 	b := v.last
-	if b == nil || !b.AfterDamage || b.Confirmed {
+	if endIsKnown := v.known == v.end; endIsKnown || b == nil || !b.AfterDamage || b.Confirmed {
 		return false
 	}
-	return b.First-v.known > maxRecordsPerByte*(b.Pos-v.found[len(v.found)-1].From)
+	damageHasOffsets := b.First > b.Before
+	meetsRecoveryPoint := damageHasOffsets && b.First <= v.known
+	meetsNextSegment := v.sealed && b.Next == v.end
+	return !meetsRecoveryPoint && !meetsNextSegment && !v.journaled.Has(b.First, b.Digest)
 }
 
 // place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
