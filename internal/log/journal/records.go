@@ -60,14 +60,18 @@ func (r Records) Split(offset kafka.Offset) (below, above []Batch) {
 	return r.batches[:n], r.batches[n:]
 }
 
-// Has reports whether the batch at an offset has a digest, and can be read.
-func (r Records) Has(offset kafka.Offset, digest uint64) bool {
+// DigestAt returns the digest of the batch with an offset. ok is false if there is none, or if it
+// can't be read.
+func (r Records) DigestAt(offset kafka.Offset) (digest uint64, ok bool) {
 	_, later := r.Split(offset)
-	if len(later) == 0 {
-		return false
+	if len(later) == 0 || later[0].First > offset {
+		return 0, false
 	}
 	b, err := later[0].AppendTo(nil)
-	return err == nil && record.Batch(b).Digest() == digest
+	if err != nil {
+		return 0, false
+	}
+	return record.Batch(b).Digest(), true
 }
 
 // After returns the batches that continue a log without a gap. The log ends at end, with a record

@@ -70,7 +70,8 @@ func (s *Segment) CheckBytes(f vfs.File, by disk.Reader, from, to int64) error {
 
 // CheckBefore confirms that a search for an offset has passed over nothing up to a position. A
 // reader that meets a gap calls it. A damaged header can make the batch before the gap seem to end
-// earlier, and a damaged length can lead past several batches to the beginning of another.
+// earlier, and a damaged length can lead past several batches to the beginning of another. Known
+// damage before the position is no error.
 func (s *Segment) CheckBefore(f vfs.File, by disk.Reader, offset kafka.Offset, pos int64) error {
 	if pos == 0 {
 		return nil

@@ -240,6 +240,7 @@ func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Re
 	from := ps.End
 	scan := ScanHeaders(file, pos, s.Size())
 	defer scan.Close()
+	scan.CheckLengths(s.Next())
 	for next := s.Base; ; {
 		d := s.Damages().at(scan.Pos)
 		if scan.Pos >= scan.limit {

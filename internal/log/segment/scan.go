@@ -39,6 +39,10 @@ type HeaderScan struct {
 	limit int64 // end of the range to read
 	skip  Damages
 
+	checksLengths bool // see CheckLengths
+	endOffset     kafka.Offset
+	last          passed
+
 	page      *[4096]byte
 	from, end int64 // range of the file that is in page
 }
@@ -75,7 +79,7 @@ func (s *HeaderScan) Next() (header record.Batch, pos int64, size int, ok bool, 
 		s.Pos = d.To
 	}
 	if s.Pos >= s.limit {
-		return nil, s.Pos, 0, false, nil
+		return nil, s.Pos, 0, false, s.checkLength(s.endOffset)
 	}
 	if s.Pos < s.from || s.Pos+record.HeaderSize > s.end {
 		n, err := s.f.ReadAt(s.page[:min(int64(len(s.page)), s.skip.next(s.Pos, s.limit)-s.Pos)], s.Pos)
@@ -101,9 +105,13 @@ func (s *HeaderScan) Next() (header record.Batch, pos int64, size int, ok bool, 
 	if !headerWhole(b) {
 		return nil, s.Pos, 0, false, logfile.CorruptAt(s.name, s.Pos, "the batch of %d bytes is smaller than a header", size)
 	}
-	pos = s.Pos
+	header, pos = b, s.Pos
+	if err := s.checkLength(header.BaseOffset()); err != nil {
+		return nil, pos, 0, false, err
+	}
 	s.Pos += int64(size)
-	return record.Batch(b), pos, size, true, nil
+	s.last = passed{pos, s.Pos, header.NextOffset()}
+	return header, pos, size, true, nil
 }
 
 // headerWhole reports whether b is long enough for the accessors of record.Batch.

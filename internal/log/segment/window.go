@@ -101,20 +101,24 @@ func (w *Window) Batch(pos int64) (b IntactBatch, fault string) {
 	b = placeOf(h, pos, size)
 	b.Digest, b.timestamp = h.Digest(), h.MaxTimestamp()
 	b.Full = !b.Legacy && int64(h.Count()) == b.Next-b.First
-	stored, sum := h.CRC(), uint32(0)
 	start, table := h.Checksummed()
-	for at := pos + int64(start); at < b.To && w.Err == nil; {
-		n := b.To - at
+	if sum := w.checksum(0, table, pos+int64(start), b.To); sum != b.CRC {
+		return IntactBatch{To: b.To}, fmt.Sprintf("the batch has checksum %d, but its bytes have %d", b.CRC, sum)
+	}
+	return b, ""
+}
+
+// checksum adds the bytes between two positions to a checksum.
+func (w *Window) checksum(sum uint32, table *crc32.Table, from, to int64) uint32 {
+	for at := from; at < to && w.Err == nil; {
+		n := to - at
 		if at < w.end {
 			n = min(n, w.end-at) // uses up the chunk before the next one is read
 		}
 		part := w.Bytes(at, min(n, ChunkSize))
 		sum, at = crc32.Update(sum, table, part), at+int64(len(part))
 	}
-	if sum != stored {
-		return IntactBatch{To: b.To}, fmt.Sprintf("the batch has checksum %d, but its bytes have %d", stored, sum)
-	}
-	return b, ""
+	return sum
 }
 
 // sectorSize is the unit in which a disk loses data.

@@ -159,17 +159,20 @@ func (r *BatchReader) open(s *segment.Segment) error {
 	size, pos := s.Size(), int64(0)
 	if r.from > s.Base {
 		first, ok, err := s.Locate(f, r.from, size)
+		if pos = size; ok {
+			pos = first.Pos
+		}
+		if atGap := r.from < s.Next() && (!ok || first.Base > r.from); err == nil && atGap {
+			err = s.CheckBefore(f, r.by, r.from, pos)
+		}
 		if err != nil {
 			s.File.Release()
 			return err
 		}
-		pos = size
-		if ok {
-			pos = first.Pos
-		}
 	}
 	r.file, r.checked = f, 0
 	r.seg, r.scan = s, segment.ScanHeaders(new(s.File.Stream(f, r.by, size)), pos, size)
+	r.scan.CheckLengths(s.Next())
 	r.next = s.Base
 	return nil
 }

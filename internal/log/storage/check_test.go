@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -219,6 +218,17 @@ func TestOffsetFlipsAfterSyncedDamage(t *testing.T) {
 	}
 }
 
+// A last batch that ends after the recovery point isn't confirmed because it begins before that.
+func TestLastBatchMovesAcrossRecoveryPoint(t *testing.T) {
+	s, l := newSample(t, 1, 3, 5, 7, 9)
+	copyAt(t, l, 11, 5, 2)
+	s.note(t, l)
+	s.fsys = s.fsys.Restart()
+	s.flip(t, 4, len(s.batches[4].Batch)-1, 0)
+	s.flip(t, 5, 7, 0) // from 11 to 10
+	s.wantOnlyWritten(t, "after the start", s.start(t))
+}
+
 // wantOnlyWritten reads at each offset. A read may fail, but must not return another batch.
 func (s *sample) wantOnlyWritten(t *testing.T, what string, l *Log) {
 	t.Helper()
@@ -233,31 +243,6 @@ func (s *sample) wantOnlyWritten(t *testing.T, what string, l *Log) {
 		if err == nil && len(got) > 0 && !isWritten {
 			t.Errorf("%s: a consumer gets a batch at offset %d that wasn't written there", what, got.BaseOffset())
 			return
-		}
-	}
-}
-
-// TestLengthSpansBatches makes a batch seem to end where a later one does. A search that follows
-// the lengths then passes over batches, and compaction would explain the gap.
-func TestLengthSpansBatches(t *testing.T) {
-	const length = 8 // its position in a batch
-	for damaged := range 3 {
-		for last := damaged + 1; last < 4; last++ {
-			s, l := newSample(t, compactedOffsets...)
-			must(t, l.dir.Close(1))
-			d, end := s.batches[damaged], s.batches[last].pos+len(s.batches[last].Batch)
-			edit(t, s.fsys, d.file, func(b []byte) []byte {
-				binary.BigEndian.PutUint32(b[d.pos+length:], uint32(end-d.pos-length-4))
-				return b
-			})
-			what := fmt.Sprintf("batch %d ends with batch %d", damaged, last)
-			for offset := range s.end {
-				l = s.start(t)
-				if _, err := s.consume(t, what, l, offset); logfile.UnlessCorrupt(err) != nil {
-					t.Fatal(err)
-				}
-				must(t, l.dir.Close(1))
-			}
 		}
 	}
 }

@@ -149,20 +149,27 @@ func TestGap(t *testing.T) {
 }
 
 // A move between directories can join cleaned records and unsynced ones in one segment. If a power
-// failure then takes its last batch, the log ends there, and has no damage to report.
+// failure then takes its last batch, the log ends there, and has no damage to report. But in a log
+// of Kafka, the cleaner may have removed that batch.
 func TestGapAboveCleanedPartOfSegment(t *testing.T) {
-	c := DefaultConfig()
-	c.SegmentBytes = 1000
-	fsys := memfs.New()
-	d, l, bases := segmented(t, fsys, c)
-	s, lost := l.view.Load().segments[0], bases[1]-1
-	l.SetCleanedTo(1)
-	must(t, d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteCleanedOffsets())
-	fsys = fsys.Restart()
-	edit(t, fsys, firstSegment, func(b []byte) []byte { return b[:s.Size()/bases[1]*lost] })
-	c.Compact = true
-	if _, l, _ = reopen(t, fsys, c); l.EndOffset() != lost || l.Damage() != nil {
-		t.Errorf("the log ends at %d instead of %d, with the damage %+v", l.EndOffset(), lost, l.Damage())
+	for _, ofKafka := range []bool{false, true} {
+		c := DefaultConfig()
+		c.SegmentBytes = 1000
+		fsys := memfs.New()
+		d, l, bases := segmented(t, fsys, c)
+		size, want := l.view.Load().segments[0].Size(), bases[1]-1
+		l.SetCleanedTo(1)
+		must(t, d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteCleanedOffsets())
+		fsys = fsys.Restart()
+		edit(t, fsys, firstSegment, func(b []byte) []byte { return b[:size-size/bases[1]] })
+		if ofKafka {
+			must(t, removeList(fsys))
+			want = l.EndOffset()
+		}
+		c.Compact = true
+		if _, l, _ = reopen(t, fsys, c); l.EndOffset() != want || l.Damage() != nil {
+			t.Errorf("the log ends at %d instead of %d, with the damage %+v", l.EndOffset(), want, l.Damage())
+		}
 	}
 }
 

@@ -136,7 +136,7 @@ func (l *opening) gapAfter(s *segment.Segment, later []*segment.Segment) *recove
 	}
 	g.Unlisted = l.hasList && g.End > l.list.synced // see list.go
 	if g.End > l.recoveryPoint {
-		g.NeverCleaned = l.neverCleaned(s, g.End) && (g.Unlisted || s.Contiguous())
+		g.NeverCleaned = l.neverCleaned(s, g) && (g.Unlisted || s.Contiguous())
 	}
 	if g.NeverCleaned && l.config.Load().OnlyReplica {
 		g.InTransaction = slices.ContainsFunc(l.producers.Sorted(), func(p *producer.Producer) bool { return p.TxnFirstOffset >= 0 })
@@ -162,13 +162,14 @@ func beginIntact(segments []*segment.Segment) bool {
 	return fault == "" || w.Err != nil
 }
 
-// neverCleaned reports whether no cleaner has reached the gap between the segment s and next.
-// Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
-// interrupted before that, the old segments still exist as .deleted.
+// neverCleaned reports whether no cleaner has made the gap after the segment s. Kafka's cleaner
+// writes its checkpoint only after it has swapped segments in. If it was interrupted before that,
+// the old segments still exist as .deleted. A cleaner changes all of the segment with its
+// checkpoint, but then lists it. A move can put that offset into a segment that isn't listed.
 //
 // A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
 // checkpoints were lost, and any of its segments may have been cleaned, whatever its policy is now.
-func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
+func (l *opening) neverCleaned(s *segment.Segment, g recovery.Gap) bool {
 	if !l.listed.Load() {
 		return false
 	}
@@ -176,7 +177,8 @@ func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 	if cleaned < 0 && !l.config.Load().Compact {
 		return true
 	}
-	return s.Next() >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
+	aboveCheckpoint := s.Base >= cleaned || (g.Unlisted && s.Next() >= cleaned)
+	return aboveCheckpoint && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < g.End })
 }
 
 // endWith ends the log after the intact batches of segment i. Later segments are set aside,

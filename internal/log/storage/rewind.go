@@ -38,6 +38,7 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, erro
 	}
 	scan := segment.ScanHeaders(f, first.Pos, s.Size())
 	defer scan.Close()
+	scan.CheckLengths(s.Next())
 	writers := producer.TailWriters{}
 	for {
 		b, _, _, ok, err := scan.Next()

@@ -307,17 +307,20 @@ func (v *scanner) run(onDisk int64) {
 }
 
 // lastIsAdrift reports whether nothing confirms the offset of a crashed log's last batch, because
-// damage lies right before it, and no batch follows. The journal confirms each batch that has
-// counted in a durable log.
+// damage lies right before it, and no batch follows. If the journal has that offset, it decides.
+// Without it, a flip goes unnoticed if it moves the batch exactly to the recovery point.
 func (v *scanner) lastIsAdrift() bool {
 	b := v.last
 	if endIsKnown := v.known == v.end; endIsKnown || b == nil || !b.AfterDamage || b.Confirmed {
 		return false
 	}
+	if digest, ok := v.journaled.DigestAt(b.First); ok {
+		return digest != b.Digest
+	}
 	damageHasOffsets := b.First > b.Before
-	meetsRecoveryPoint := damageHasOffsets && b.First <= v.known
+	meetsRecoveryPoint := damageHasOffsets && (b.Next <= v.known || b.First == v.known)
 	meetsNextSegment := v.sealed && b.Next == v.end
-	return !meetsRecoveryPoint && !meetsNextSegment && !v.journaled.Has(b.First, b.Digest)
+	return !meetsRecoveryPoint && !meetsNextSegment
 }
 
 // place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
@@ -507,6 +510,9 @@ const confirmingBytes = 4 << 20
 // search returns the position of the first intact batch after the damaged one at pos, or the size
 // of the file. claimed is where that batch ends according to its header, or 0.
 func (v *scanner) search(pos, claimed int64) int64 {
+	if end := v.TrueEnd(pos, claimed); end < claimed {
+		return end
+	}
 	if claimed > 0 && claimed < v.Size {
 		if _, fault := v.Batch(claimed); fault == "" {
 			return claimed

@@ -1,0 +1,63 @@
+package segment
+
+// No checksum covers a batch's length. A wrong one mostly leads to bytes that are no header. But it
+// can also lead to the beginning of a later batch, above all where all have the same size. The
+// batches in between then look like a gap.
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// TrueEnd returns where a batch with a wrong checksum ends. That is before the position claimed if
+// its bytes have the right checksum up to another batch's offset.
+func (w *Window) TrueEnd(pos, claimed int64) int64 {
+	h := w.Peek(pos)
+	if h == nil {
+		return claimed
+	}
+	stored, next := h.CRC(), h.NextOffset()
+	start, table := h.Checksummed()
+	sum, summed := uint32(0), pos+int64(start)
+	for at := summed; at+record.PeekHeader <= claimed && w.Err == nil; at++ {
+		if offset := int64(binary.BigEndian.Uint64(w.Bytes(at, 8))); offset < next || offset-next > math.MaxInt32 {
+			continue
+		}
+		if sum, summed = w.checksum(sum, table, summed, at), at; sum == stored {
+			return at
+		}
+	}
+	return claimed
+}
+
+// passed is the last batch of a HeaderScan. Its length has led to the position to.
+type passed struct {
+	pos, to int64
+	next    kafka.Offset
+}
+
+// CheckLengths makes Next fail instead of passing over batches. For that it reads the whole batch
+// before each gap. end is the offset after the last batch.
+func (s *HeaderScan) CheckLengths(end kafka.Offset) { s.checksLengths, s.endOffset = true, end }
+
+// checkLength checks the last batch, if it has led to an offset that doesn't continue it.
+func (s *HeaderScan) checkLength(offset kafka.Offset) error {
+	b := s.last
+	if !s.checksLengths || b.to != s.Pos || b.pos == b.to || b.next == offset {
+		return nil
+	}
+	if s.from <= b.pos && b.to <= s.end && record.Batch(s.page[b.pos-s.from:b.to-s.from]).Check() == nil {
+		return nil
+	}
+	w := NewWindow(s.f, b.to, nil)
+	defer w.Close()
+	if _, fault := w.Batch(b.pos); fault == "" || w.TrueEnd(b.pos, b.to) == b.to {
+		return w.Err
+	}
+	return cmp.Or(w.Err, logfile.CorruptAt(s.name, b.pos, "the batch is shorter than its length of %d bytes", b.to-b.pos))
+}

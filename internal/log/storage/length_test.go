@@ -1,0 +1,130 @@
+package storage
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/log/logfile"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/vfs/memfs"
+)
+
+// TestLengthSpansBatches makes a batch seem to end where a later one does. A search that follows
+// the lengths then passes over batches, and compaction would explain the gap.
+func TestLengthSpansBatches(t *testing.T) {
+	const length = 8 // its position in a batch
+	for damaged := range 3 {
+		for last := damaged + 1; last < 4; last++ {
+			s, l := newSample(t, compactedOffsets...)
+			must(t, l.dir.Close(1))
+			d, end := s.batches[damaged], s.batches[last].pos+len(s.batches[last].Batch)
+			edit(t, s.fsys, d.file, func(b []byte) []byte {
+				binary.BigEndian.PutUint32(b[d.pos+length:], uint32(end-d.pos-length-4))
+				return b
+			})
+			what := fmt.Sprintf("batch %d ends with batch %d", damaged, last)
+			for offset := range s.end {
+				l = s.start(t)
+				if _, err := s.consume(t, what, l, offset); logfile.UnlessCorrupt(err) != nil {
+					t.Fatal(err)
+				}
+				must(t, l.dir.Close(1))
+			}
+		}
+	}
+}
+
+// evenBatch returns a batch of 128 bytes, so that a flipped length can lead to a later one.
+func evenBatch(t *testing.T, o record.BatchOptions) record.Batch {
+	const size = 128
+	for n := range size {
+		if b := recordtest.Batch(t, o, 1000, strings.Repeat("v", n)); len(b) == size {
+			return b
+		}
+	}
+	t.Fatalf("no batch has %d bytes", size)
+	return nil
+}
+
+// evenSample has a batch for each letter: i is from an idempotent producer, and p from none.
+func evenSample(t *testing.T, letters string) (*sample, *Log) {
+	s := &sample{fsys: memfs.New(), config: DefaultConfig()}
+	_, l := faultLog(t, s.fsys, s.config)
+	for n, letter := range letters {
+		o := recordtest.Plain()
+		if letter == 'i' {
+			o = recordtest.Sequenced(7, int32(strings.Count(letters[:n], "i")))
+		}
+		appendBatch(t, l, evenBatch(t, o), record.Client, 1000)
+	}
+	s.note(t, l)
+	return s, l
+}
+
+// swallowNext flips the bit that makes an even batch seem to include the next one.
+func (s *sample) swallowNext(t *testing.T, batch int) { s.flip(t, batch, 11, 7) }
+
+// retry sends a batch of the idempotent producer again, and reports whether it was written.
+func retry(t *testing.T, l *Log, sequence int32) (written bool, err error) {
+	end, now := l.EndOffset(), time.UnixMilli(1000)
+	v := recordtest.Validate(t, evenBatch(t, recordtest.Sequenced(7, sequence)), l.Config().Validation(l.Partition(), record.Client, now))
+	defer v.Release()
+	_, err = l.AppendAsLeader(v, LeaderAppend{Now: now, LeaderEpoch: 2, Origin: record.Client})
+	return l.EndOffset() > end, err
+}
+
+func TestLengthHidesTruncatedBatch(t *testing.T) {
+	s, l := evenSample(t, "ppppip")
+	s.swallowNext(t, 3)
+	must(t, l.TruncateTo(1, time.UnixMilli(1000)))
+	if written, err := retry(t, l, 0); !written {
+		t.Errorf("the retry of a truncated batch isn't written: %v", err)
+	}
+}
+
+func TestLengthHidesKeptBatch(t *testing.T) {
+	s, l := evenSample(t, "ipi"+strings.Repeat("p", 80))
+	_, err := l.Seal(time.UnixMilli(1000))
+	must(t, err)
+	s.swallowNext(t, 1)
+	must(t, l.TruncateTo(s.end-1, time.UnixMilli(1000)))
+	if written, _ := retry(t, l, 1); written {
+		t.Error("the retry of a kept batch is written again")
+	}
+}
+
+func TestLengthHidesBatchFromReader(t *testing.T) {
+	for _, letters := range []string{"ppp", "ppppp"} {
+		for from := range kafka.Offset(3) {
+			s, l := evenSample(t, letters)
+			must(t, l.dir.Close(1))
+			s.swallowNext(t, 1)
+			r := s.start(t).BatchesFrom(from)
+			b, err := r.Next()
+			for b != nil && b.BaseOffset() < 2 {
+				b, err = r.Next()
+			}
+			if err == nil || logfile.UnlessCorrupt(err) != nil {
+				t.Errorf("a reader of %s from offset %d passes offset 2: %v", letters, from, err)
+			}
+			r.Close()
+		}
+	}
+}
+
+// The batches that a length has swallowed are intact, and a repair must not give them up.
+func TestScanFindsTrueEnd(t *testing.T) {
+	for bit := 7; bit < 11; bit++ {
+		s, l := evenSample(t, strings.Repeat("p", 10))
+		s.flip(t, 1, 11-bit/8, bit%8)
+		_, err := l.Health().CheckSegment(0, time.Time{}, func(int) error { return nil })
+		if ds := l.Damage(); err != nil || len(ds) != 1 || ds[0].First != 1 || ds[0].End != 2 {
+			t.Errorf("bit %d: the damage is %+v, %v", bit, ds, err)
+		}
+	}
+}
