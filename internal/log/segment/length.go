@@ -14,8 +14,9 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// TrueEnd returns where a batch with a wrong checksum ends. That is before the position claimed if
-// its bytes have the right checksum up to another batch's offset.
+// TrueEnd returns where a batch with a wrong checksum ends. That is the position claimed, unless
+// the checksum is right for fewer bytes, and intact batches fill the rest. The checksum alone
+// proves nothing, because a producer can choose records that give it twice.
 func (w *Window) TrueEnd(pos, claimed int64) int64 {
 	h := w.Peek(pos)
 	if h == nil {
@@ -29,10 +30,28 @@ func (w *Window) TrueEnd(pos, claimed int64) int64 {
 			continue
 		}
 		if sum, summed = w.checksum(sum, table, summed, at), at; sum == stored {
-			return at
+			if w.leadsTo(at, claimed) {
+				return at
+			}
+			break
 		}
 	}
 	return claimed
+}
+
+// leadsTo reports whether intact batches fill the bytes between two positions, and fit before the
+// batch after them.
+func (w *Window) leadsTo(pos, to int64) bool {
+	var next kafka.Offset
+	for pos < to {
+		b, fault := w.Batch(pos)
+		if fault != "" {
+			return false
+		}
+		pos, next = b.To, b.Next
+	}
+	h := w.Peek(to)
+	return pos == to && (h == nil || h.BaseOffset() >= next)
 }
 
 // passed is the last batch of a HeaderScan. Its length has led to the position to.
@@ -42,8 +61,21 @@ type passed struct {
 }
 
 // CheckLengths makes Next fail instead of passing over batches. For that it reads the whole batch
-// before each gap. end is the offset after the last batch.
+// before each gap, and each compressed one of magic 0 or 1. end is the offset after the last batch.
 func (s *HeaderScan) CheckLengths(end kafka.Offset) { s.checksLengths, s.endOffset = true, end }
+
+// CheckLengthsBefore checks the lengths that have led a search for an offset to a position. Unlike
+// CheckBefore, it accepts any other damage.
+func (s *Segment) CheckLengthsBefore(f Source, offset kafka.Offset, pos int64) error {
+	from, err := s.PositionOf(offset)
+	scan := s.scanIntact(f, from, s.Size())
+	defer scan.Close()
+	scan.CheckLengths(s.Next())
+	for more := true; more && err == nil && scan.Pos <= pos; {
+		_, _, _, more, err = scan.Next()
+	}
+	return err
+}
 
 // checkLength checks the last batch, if it has led to an offset that doesn't continue it.
 func (s *HeaderScan) checkLength(offset kafka.Offset) error {

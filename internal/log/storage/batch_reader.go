@@ -163,7 +163,7 @@ func (r *BatchReader) open(s *segment.Segment) error {
 			pos = first.Pos
 		}
 		if atGap := r.from < s.Next() && (!ok || first.Base > r.from); err == nil && atGap {
-			err = s.CheckBefore(f, r.by, r.from, pos)
+			err = s.CheckLengthsBefore(f, r.from, pos)
 		}
 		if err != nil {
 			s.File.Release()

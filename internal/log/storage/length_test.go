@@ -1,8 +1,11 @@
 package storage
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
+	"math/bits"
 	"strings"
 	"testing"
 	"time"
@@ -127,4 +130,63 @@ func TestScanFindsTrueEnd(t *testing.T) {
 			t.Errorf("bit %d: the damage is %+v, %v", bit, ds, err)
 		}
 	}
+}
+
+// A reader of headers needs only the length of the batch before its first one.
+func TestReaderBeginsAfterDamagedRecord(t *testing.T) {
+	s, l := newSample(t, compactedOffsets...)
+	s.flip(t, 1, len(s.batches[1].Batch)-2, 0)
+	r := l.BatchesFrom(s.batches[1].NextOffset())
+	defer r.Close()
+	if b, err := r.Next(); err != nil || b.BaseOffset() != compactedOffsets[2] {
+		t.Errorf("the reader doesn't begin at offset %d: %v", compactedOffsets[2], err)
+	}
+}
+
+// A value can contain batches, at a position where the checksum is right too. A scan must not take
+// them for the log's own.
+func TestBatchesInDamagedValue(t *testing.T) {
+	s, l := evenSample(t, "p")
+	var inner []byte
+	for offset := range kafka.Offset(3) {
+		o := record.DefaultBatchOptions(2 + offset)
+		o.LeaderEpoch = s.batches[0].PartitionLeaderEpoch()
+		inner = append(inner, recordtest.Batch(t, o, 1000, "never written")...)
+	}
+	appendBatch(t, l, withChecksumTwice(t, inner), record.Client, 1000)
+	for range 6 {
+		appendBatch(t, l, evenBatch(t, recordtest.Plain()), record.Client, 1000)
+	}
+	s.note(t, l)
+	s.flip(t, 1, len(s.batches[1].Batch)-2, 0)
+	_, err := l.Health().CheckSegment(0, time.Time{}, func(int) error { return nil })
+	must(t, err)
+	s.wantOnlyWritten(t, "after the scan", l)
+}
+
+// withChecksumTwice returns a batch whose value begins with inner. The bytes before that have the
+// checksum of the whole batch. A CRC is linear, so four more bytes can give it any value.
+func withChecksumTwice(t *testing.T, inner []byte) record.Batch {
+	build := func(free uint32) record.Batch {
+		return recordtest.Batch(t, recordtest.Plain(), 1000, string(binary.BigEndian.AppendUint32(bytes.Clone(inner), free)))
+	}
+	type change struct{ checksum, free uint32 }
+	var byTopBit [33]change // Gaussian elimination
+	reduce := func(c change) change {
+		for known := byTopBit[bits.Len32(c.checksum)]; known.checksum != 0; known = byTopBit[bits.Len32(c.checksum)] {
+			c = change{c.checksum ^ known.checksum, c.free ^ known.free}
+		}
+		return c
+	}
+	b := build(0)
+	for bit := range 32 {
+		c := reduce(change{build(1<<bit).CRC() ^ b.CRC(), 1 << bit})
+		byTopBit[bits.Len32(c.checksum)] = c
+	}
+	start, table := b.Checksummed()
+	want := crc32.Checksum(b[start:bytes.Index(b, inner)], table)
+	if b = build(reduce(change{checksum: want ^ b.CRC()}).free); b.CRC() != want {
+		t.Fatalf("the batch has the checksum %d, want %d", b.CRC(), want)
+	}
+	return b
 }

@@ -164,7 +164,7 @@ func beginIntact(segments []*segment.Segment) bool {
 
 // neverCleaned reports whether no cleaner has made the gap after the segment s. Kafka's cleaner
 // writes its checkpoint only after it has swapped segments in. If it was interrupted before that,
-// the old segments still exist as .deleted. A cleaner changes all of the segment with its
+// the old segments still exist as .deleted. A cleaner changes the whole segment that contains its
 // checkpoint, but then lists it. A move can put that offset into a segment that isn't listed.
 //
 // A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
