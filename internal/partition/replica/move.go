@@ -109,9 +109,12 @@ func (s *Set) endMove(r *Replica, failed bool) {
 }
 
 // deleteWaitingCopies deletes the copies of a deleted replica whose move had not resumed yet.
+// A copy without a topic id counts as the replica's, as in resumeMove.
 func (s *Set) deleteWaitingCopies(r *Replica) {
 	for _, d := range s.Dirs() {
-		if l := d.Future(r.partition); l != nil && l.TopicID() == r.topicID && d.Online() && !hangs(d) {
+		l := d.Future(r.partition)
+		isOwn := l != nil && (l.TopicID() == r.topicID || l.TopicID().IsZero())
+		if isOwn && d.Online() && !hangs(d) {
 			s.dirs.Delete(d, l)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -76,6 +77,20 @@ func TestWaitingCopyGoesWithItsReplica(t *testing.T) {
 	m.must(errors.Join(m.open(), m.writes(30), m.set.AlterDir(t0, m.replica(0).Partition(), "/b")))
 	m.step()
 	m.set.abandonMove(m.replica(0))
+	remove, _ := recreation()
+	m.commit(remove)
+	if want := []string{"/a/t-0-delete", "/b/t-0-delete"}; !slices.Equal(m.names(), want) {
+		t.Errorf("directories %q, want %q", m.names(), want)
+	}
+}
+
+// A power failure can take the topic id of a new copy, and only the move writes that again.
+func TestWaitingCopyWithoutTopicID(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(30)))
+	r := m.replica(0)
+	_, err := m.set.dirs.CreateFuture(t0, m.set.Dirs()[1], kafka.TopicID{}, r.Log())
+	m.must(err)
 	remove, _ := recreation()
 	m.commit(remove)
 	if want := []string{"/a/t-0-delete", "/b/t-0-delete"}; !slices.Equal(m.names(), want) {
