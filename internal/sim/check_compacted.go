@@ -43,6 +43,7 @@ type compactedCheck struct {
 	inSync           map[*replica.Replica]bool     // at its last step
 	attempts         map[replicaPlace]attempts
 	hadEarlierCopy   map[replicaPlace]bool
+	hadUnclean       map[kafka.TopicPartition]bool
 }
 
 type replicaPlace struct {
@@ -63,7 +64,7 @@ func newCompactedCheck() compactedCheck {
 		coordinatorRecords: map[kafka.TopicPartition][]ledgerRecord{},
 		expired:            map[kafka.TopicPartition]kafka.Offset{}, dropped: map[kafka.TopicPartition]kafka.Offset{},
 		ends: map[replicaPlace]kafka.Offset{}, inSync: map[*replica.Replica]bool{}, attempts: map[replicaPlace]attempts{},
-		hadEarlierCopy: map[replicaPlace]bool{},
+		hadEarlierCopy: map[replicaPlace]bool{}, hadUnclean: map[kafka.TopicPartition]bool{},
 	}
 }
 

@@ -532,11 +532,23 @@ func (b *broker) noteEarlierCopies() {
 	}
 }
 
+// noteUncleanElections remembers their partitions. A topic may be deleted, or restored, by the time
+// its files are checked.
+func (d *partitions) noteUncleanElections() {
+	for t := range d.newest.Topics() {
+		for id, p := range t.Partitions() {
+			if p.LastUnclean != 0 {
+				d.hadUnclean[kafka.TopicPartition{Topic: t.Name, Partition: id}] = true
+			}
+		}
+	}
+}
+
 // keepsEarlierCopy reports whether a file is a replica's earlier copy, which it keeps for good
 // after an unclean election in its own cluster, or on a standby's source.
 func (b *broker) keepsEarlierCopy(l *storage.Log, name string) bool {
 	tp, atPeer := l.Partition(), b.n.c.data.uncleanAtPeer
-	unclean := b.n.c.stateOf(tp.Topic, tp.Partition).LastUnclean != 0 || (atPeer != nil && atPeer(tp))
+	unclean := b.n.c.data.hadUnclean[tp] || (atPeer != nil && atPeer(tp))
 	mayHaveOne := l.Config().Compact || b.n.c.data.hadEarlierCopy[replicaPlace{b.n.id, tp}]
 	return unclean && mayHaveOne && strings.HasSuffix(name, logfile.AsideSuffix)
 }

@@ -111,6 +111,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 	k.checkRegistrations(b)
 	k.whole()
 	k.noteLastResorts(old)
+	k.c.data.noteUncleanElections()
 	if k.watch != nil {
 		k.watch(old)
 	}
