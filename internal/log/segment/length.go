@@ -29,12 +29,14 @@ func (w *Window) TrueEnd(pos, claimed int64) int64 {
 		if offset := int64(binary.BigEndian.Uint64(w.Bytes(at, 8))); offset < next || offset-next > math.MaxInt32 {
 			continue
 		}
-		if sum, summed = w.checksum(sum, table, summed, at), at; sum == stored {
-			if w.leadsTo(at, claimed) {
-				return at
-			}
-			break
+		sum, summed = w.checksum(sum, table, summed, at), at
+		if sum != stored {
+			continue
 		}
+		if w.leadsTo(at, claimed) {
+			return at
+		}
+		break // a second try for each chosen checksum would take quadratic time
 	}
 	return claimed
 }

@@ -159,7 +159,8 @@ func (r *BatchReader) open(s *segment.Segment) error {
 	size, pos := s.Size(), int64(0)
 	if r.from > s.Base {
 		first, ok, err := s.Locate(f, r.from, size)
-		if pos = size; ok {
+		pos = size
+		if ok {
 			pos = first.Pos
 		}
 		if atGap := r.from < s.Next() && (!ok || first.Base > r.from); err == nil && atGap {

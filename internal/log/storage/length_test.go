@@ -185,7 +185,8 @@ func withChecksumTwice(t *testing.T, inner []byte) record.Batch {
 	}
 	start, table := b.Checksummed()
 	want := crc32.Checksum(b[start:bytes.Index(b, inner)], table)
-	if b = build(reduce(change{checksum: want ^ b.CRC()}).free); b.CRC() != want {
+	b = build(reduce(change{checksum: want ^ b.CRC()}).free)
+	if b.CRC() != want {
 		t.Fatalf("the batch has the checksum %d, want %d", b.CRC(), want)
 	}
 	return b
