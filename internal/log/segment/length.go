@@ -7,7 +7,6 @@ package segment
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/log/logfile"
@@ -15,9 +14,10 @@ import (
 )
 
 // TrueEnd returns where a batch with a wrong checksum ends. That is the position claimed, unless
-// the checksum is right for fewer bytes, and intact batches fill the rest. The checksum alone
-// proves nothing, because a producer can choose records that give it twice.
-func (w *Window) TrueEnd(pos, claimed int64) int64 {
+// the checksum is right for fewer bytes, and intact batches fill the rest. These must have offsets
+// between its own and end. The checksum alone proves nothing, because a producer can choose records
+// that give it twice.
+func (w *Window) TrueEnd(pos, claimed int64, end kafka.Offset) int64 {
 	h := w.Peek(pos)
 	if h == nil {
 		return claimed
@@ -26,34 +26,32 @@ func (w *Window) TrueEnd(pos, claimed int64) int64 {
 	start, table := h.Checksummed()
 	sum, summed := uint32(0), pos+int64(start)
 	for at := summed; at+record.PeekHeader <= claimed && w.Err == nil; at++ {
-		if offset := int64(binary.BigEndian.Uint64(w.Bytes(at, 8))); offset < next || offset-next > math.MaxInt32 {
+		if offset := int64(binary.BigEndian.Uint64(w.Bytes(at, 8))); offset < next || offset >= end {
 			continue
 		}
 		sum, summed = w.checksum(sum, table, summed, at), at
 		if sum != stored {
 			continue
 		}
-		if w.leadsTo(at, claimed) {
+		if w.hasBatches(at, claimed, next, end) {
 			return at
 		}
-		break // a second try for each chosen checksum would take quadratic time
+		break // a producer could cause many matches, and trying all takes quadratic time
 	}
 	return claimed
 }
 
-// leadsTo reports whether intact batches fill the bytes between two positions, and fit before the
-// batch after them.
-func (w *Window) leadsTo(pos, to int64) bool {
-	var next kafka.Offset
+// hasBatches reports whether intact batches fill the bytes between two positions. Their offsets
+// must ascend from next, and stay below end.
+func (w *Window) hasBatches(pos, to int64, next, end kafka.Offset) bool {
 	for pos < to {
 		b, fault := w.Batch(pos)
-		if fault != "" {
+		if fault != "" || b.First < next || b.Next > end {
 			return false
 		}
 		pos, next = b.To, b.Next
 	}
-	h := w.Peek(to)
-	return pos == to && (h == nil || h.BaseOffset() >= next)
+	return pos == to
 }
 
 // passed is the last batch of a HeaderScan. Its length has led to the position to.
@@ -67,7 +65,7 @@ type passed struct {
 func (s *HeaderScan) CheckLengths(end kafka.Offset) { s.checksLengths, s.endOffset = true, end }
 
 // CheckLengthsBefore checks the lengths that have led a search for an offset to a position. Unlike
-// CheckBefore, it accepts any other damage.
+// CheckBefore, it accepts a batch whose records are damaged.
 func (s *Segment) CheckLengthsBefore(f Source, offset kafka.Offset, pos int64) error {
 	from, err := s.PositionOf(offset)
 	scan := s.scanIntact(f, from, s.Size())
@@ -90,7 +88,7 @@ func (s *HeaderScan) checkLength(offset kafka.Offset) error {
 	}
 	w := NewWindow(s.f, b.to, nil)
 	defer w.Close()
-	if _, fault := w.Batch(b.pos); fault == "" || w.TrueEnd(b.pos, b.to) == b.to {
+	if _, fault := w.Batch(b.pos); fault == "" || w.TrueEnd(b.pos, b.to, offset) == b.to {
 		return w.Err
 	}
 	return cmp.Or(w.Err, logfile.CorruptAt(s.name, b.pos, "the batch is shorter than its length of %d bytes", b.to-b.pos))

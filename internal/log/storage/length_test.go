@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -132,7 +131,7 @@ func TestScanFindsTrueEnd(t *testing.T) {
 	}
 }
 
-// A reader of headers needs only the length of the batch before its first one.
+// A reader of headers can begin after a batch with a damaged record.
 func TestReaderBeginsAfterDamagedRecord(t *testing.T) {
 	s, l := newSample(t, compactedOffsets...)
 	s.flip(t, 1, len(s.batches[1].Batch)-2, 0)
@@ -143,32 +142,58 @@ func TestReaderBeginsAfterDamagedRecord(t *testing.T) {
 	}
 }
 
-// A value can contain batches, at a position where the checksum is right too. A scan must not take
-// them for the log's own.
-func TestBatchesInDamagedValue(t *testing.T) {
-	s, l := evenSample(t, "p")
-	var inner []byte
-	for offset := range kafka.Offset(3) {
-		o := record.DefaultBatchOptions(2 + offset)
-		o.LeaderEpoch = s.batches[0].PartitionLeaderEpoch()
-		inner = append(inner, recordtest.Batch(t, o, 1000, "never written")...)
+// A record can end with batches, at a position where the checksum is right too. A scan must not
+// take them for the log's own, even if a flip leaves them all intact.
+func TestBatchesInDamagedRecord(t *testing.T) {
+	const lowestOfEpoch = 15
+	for _, offsets := range [][]kafka.Offset{{2, 3, 4}, {2, 3, 0}} {
+		for following := range 7 {
+			s, l := evenSample(t, "p")
+			var inner, last record.Batch
+			for _, offset := range offsets {
+				o := record.DefaultBatchOptions(offset)
+				o.LeaderEpoch = s.batches[0].PartitionLeaderEpoch()
+				last = recordtest.Batch(t, o, 1000, "never written")
+				inner = append(inner, last...)
+			}
+			b := withChecksumTwice(t, inner)
+			if b == nil {
+				inner[len(inner)-len(last)+lowestOfEpoch] ^= 2
+				b = withChecksumTwice(t, inner)
+			}
+			appendBatch(t, l, b, record.Client, 1000)
+			for range following {
+				appendBatch(t, l, evenBatch(t, recordtest.Plain()), record.Client, 1000)
+			}
+			s.note(t, l)
+			outer := s.batches[1]
+			s.flip(t, 1, len(outer.Batch)-len(last)+lowestOfEpoch, 0)
+			_, err := l.Health().CheckSegment(0, time.Time{}, func(int) error { return nil })
+			must(t, err)
+			what := fmt.Sprintf("the offsets %v before %d batches", offsets, following)
+			s.wantOnlyWritten(t, what, l)
+			if ds := l.Damage(); len(ds) != 1 || ds[0].To != int64(outer.pos+len(outer.Batch)) {
+				t.Errorf("%s: the damage is %+v", what, ds)
+			}
+		}
 	}
-	appendBatch(t, l, withChecksumTwice(t, inner), record.Client, 1000)
-	for range 6 {
-		appendBatch(t, l, evenBatch(t, recordtest.Plain()), record.Client, 1000)
-	}
-	s.note(t, l)
-	s.flip(t, 1, len(s.batches[1].Batch)-2, 0)
-	_, err := l.Health().CheckSegment(0, time.Time{}, func(int) error { return nil })
-	must(t, err)
-	s.wantOnlyWritten(t, "after the scan", l)
 }
 
-// withChecksumTwice returns a batch whose value begins with inner. The bytes before that have the
-// checksum of the whole batch. A CRC is linear, so four more bytes can give it any value.
+// withChecksumTwice returns a batch whose last bytes are inner. Those before have the checksum of
+// the whole batch. A CRC is linear, so four free bytes can bring that about. The result is nil if
+// the bits of inner have the wrong parity for that.
 func withChecksumTwice(t *testing.T, inner []byte) record.Batch {
 	build := func(free uint32) record.Batch {
-		return recordtest.Batch(t, recordtest.Plain(), 1000, string(binary.BigEndian.AppendUint32(bytes.Clone(inner), free)))
+		r := record.NewBuilder(recordtest.Plain())
+		r.Append(1000, nil, binary.BigEndian.AppendUint32(nil, free), record.Header{Key: "k", Value: inner})
+		b, err := r.Build()
+		must(t, err)
+		return b
+	}
+	difference := func(free uint32) uint32 {
+		b := build(free)
+		start, table := b.Checksummed()
+		return b.CRC() ^ crc32.Checksum(b[start:len(b)-len(inner)], table)
 	}
 	type change struct{ checksum, free uint32 }
 	var byTopBit [33]change // Gaussian elimination
@@ -178,16 +203,15 @@ func withChecksumTwice(t *testing.T, inner []byte) record.Batch {
 		}
 		return c
 	}
-	b := build(0)
 	for bit := range 32 {
-		c := reduce(change{build(1<<bit).CRC() ^ b.CRC(), 1 << bit})
-		byTopBit[bits.Len32(c.checksum)] = c
+		c := reduce(change{difference(1<<bit) ^ difference(0), 1 << bit})
+		if c.checksum != 0 {
+			byTopBit[bits.Len32(c.checksum)] = c
+		}
 	}
-	start, table := b.Checksummed()
-	want := crc32.Checksum(b[start:bytes.Index(b, inner)], table)
-	b = build(reduce(change{checksum: want ^ b.CRC()}).free)
-	if b.CRC() != want {
-		t.Fatalf("the batch has the checksum %d, want %d", b.CRC(), want)
+	free := reduce(change{checksum: difference(0)}).free
+	if difference(free) != 0 {
+		return nil
 	}
-	return b
+	return build(free)
 }

@@ -510,8 +510,10 @@ const confirmingBytes = 4 << 20
 // search returns the position of the first intact batch after the damaged one at pos, or the size
 // of the file. claimed is where that batch ends according to its header, or 0.
 func (v *scanner) search(pos, claimed int64) int64 {
-	if end := v.TrueEnd(pos, claimed); end < claimed {
-		return end
+	if claimed > 0 {
+		if to := v.TrueEnd(pos, claimed, v.offsetAt(claimed)); to < claimed {
+			return to
+		}
 	}
 	if claimed > 0 && claimed < v.Size {
 		if _, fault := v.Batch(claimed); fault == "" {
@@ -538,6 +540,14 @@ func (v *scanner) search(pos, claimed int64) int64 {
 		}
 	}
 	return v.Size
+}
+
+// offsetAt returns the unchecked base offset at a position, or the segment's end without one.
+func (v *scanner) offsetAt(pos int64) kafka.Offset {
+	if h := v.Peek(pos); h != nil {
+		return min(h.BaseOffset(), v.end)
+	}
+	return v.end
 }
 
 // endsWithCrash reports whether a crash explains why intact batches end at a position, before the
