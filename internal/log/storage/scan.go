@@ -297,30 +297,13 @@ func (v *scanner) run(onDisk int64) {
 			v.found[len(v.found)-1].EndInDoubt = true
 		}
 	}
-	if v.lastIsAdrift() {
-		v.dropLast("the batch follows damaged bytes, and nothing confirms its offset")
+	if v.lastHasMoved() {
+		v.dropLast("the batch's offset doesn't fit the damaged bytes before it")
 	}
 	v.confirmLast()
 	if n := len(v.found); n > 0 && v.last == nil {
 		v.found[n-1].End = max(v.known, v.found[n-1].First)
 	}
-}
-
-// lastIsAdrift reports whether nothing confirms the offset of a crashed log's last batch, because
-// damage lies right before it, and no batch follows. If the journal has that offset, it decides.
-// Without it, a flip goes unnoticed if it moves the batch exactly to the recovery point.
-func (v *scanner) lastIsAdrift() bool {
-	b := v.last
-	if endIsKnown := v.known == v.end; endIsKnown || b == nil || !b.AfterDamage || b.Confirmed {
-		return false
-	}
-	if digest, ok := v.journaled.DigestAt(b.First); ok {
-		return digest != b.Digest
-	}
-	damageHasOffsets := b.First > b.Before
-	meetsRecoveryPoint := damageHasOffsets && (b.Next <= v.known || b.First == v.known)
-	meetsNextSegment := v.sealed && b.Next == v.end
-	return !meetsRecoveryPoint && !meetsNextSegment
 }
 
 // place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
