@@ -16,7 +16,7 @@ import (
 // TrueEnd returns where a batch with a wrong checksum ends. That is the position claimed, unless
 // the checksum is right for fewer bytes, and intact batches fill the rest. These must have offsets
 // between its own and end. The checksum alone proves nothing, because a producer can choose records
-// that give it twice.
+// that give it twice. Such records can still mislead it where a gap follows them.
 func (w *Window) TrueEnd(pos, claimed int64, end kafka.Offset) int64 {
 	h := w.Peek(pos)
 	if h == nil {

@@ -1,9 +1,9 @@
 package storage
 
-// After a crash, the log's end is unknown. If damage lies right before the last batch, no neighbor
+// Recovery doesn't know where the log ends. If damage lies right before the last batch, no neighbor
 // confirms that batch's offset. A tear leaves exactly that, so the batch stays unless something
-// refutes the offset. A flip in it goes unnoticed if the damaged headers are unreadable, and the
-// new offset is a near one that the journal lacks.
+// refutes the offset. A second fault can therefore move it unnoticed, to an offset that the journal
+// lacks, if the damaged headers are unreadable or the log may have gaps.
 
 import (
 	"github.com/highwater/highwater/internal/kafka"
@@ -16,29 +16,33 @@ import (
 // offset.
 const maxRecordsPerByte = 16
 
-// lastHasMoved reports whether the offset of such a batch is refuted. The first of these that has
-// an answer decides: the journal, the headers of the damaged batches, and their size.
+// lastHasMoved reports whether a last batch follows damage, and has a wrong offset. The journal,
+// the headers of the damaged batches, or their size can show that.
 func (v *scanner) lastHasMoved() bool {
 	b := v.last
 	if endIsKnown := v.known == v.end; endIsKnown || b == nil || !b.AfterDamage || b.Confirmed {
 		return false
 	}
-	if digest, ok := v.journaled.DigestAt(b.First); ok {
+	// A cleaner may have changed the batch since the journal got it.
+	if digest, ok := v.journaled.DigestAt(b.First); ok && !v.compacted {
 		return digest != b.Digest
 	}
 	d := &v.found[len(v.found)-1]
 	if next, ok := v.claimedEnd(d); ok && !b.Legacy {
-		gap := border.Span{First: next, End: b.First}
-		mayHaveGap := v.border.GapsAreUsual(next, v.compacted) || v.border.Explains(gap)
-		return b.First < next || (b.First > next && !mayHaveGap)
+		if b.First < next || (b.First > next && !v.border.Allows(border.Span{First: next, End: b.First})) {
+			return true
+		}
 	}
 	return b.First-v.known > maxRecordsPerByte*(d.To-d.From)
 }
 
 // claimedEnd returns the offset after a damaged range, according to its headers. ok is false unless
-// they continue each other, fill the range, and count a record for each offset. One damaged field
-// breaks one of these.
+// they continue each other, fill the range, and count a record for each offset. It also is if the
+// first batch has the right checksum, because its offset may then be the fault.
 func (v *scanner) claimedEnd(d *segment.Damage) (next kafka.Offset, ok bool) {
+	if _, fault := v.Batch(d.From); fault == "" {
+		return 0, false
+	}
 	pos, next := d.From, d.First
 	for pos < d.To {
 		h := v.Peek(pos)
