@@ -218,7 +218,7 @@ func TestOffsetFlipsAfterSyncedDamage(t *testing.T) {
 	}
 }
 
-// A last batch that ends after the recovery point isn't confirmed because it begins before that.
+// The last batch moves down, into the offsets that the damaged one's header claims.
 func TestLastBatchMovesAcrossRecoveryPoint(t *testing.T) {
 	s, l := newSample(t, 1, 3, 5, 7, 9)
 	copyAt(t, l, 11, 5, 2)

@@ -115,8 +115,8 @@ func TestReplayIsSilent(t *testing.T) {
 	}
 }
 
-// The journal confirms the offset of the only batch that follows a tear, unless that has flipped.
-func TestJournalConfirmsBatchAfterTear(t *testing.T) {
+// The only batch that follows a tear stays, unless the journal has another one at its offset.
+func TestJournalRefutesBatchAfterTear(t *testing.T) {
 	for _, flips := range []bool{false, true} {
 		fsys, d, l := journaledLog(t)
 		must(t, d.Checkpoints().WriteRecoveryPoints())
